@@ -31,6 +31,8 @@ use fiber_runtime::{Cancelled, Fiber, FiberBuilder, time};
 use kv_process::background::{Failures, Job};
 use kv_process::metrics::{Counter, Gauge, Registry};
 use kv_process::net::stream::{Stream, Traffic};
+use kv_process::runtime::client_workers;
+use kv_process::runtime::placement::{HOME, Placement};
 use kv_process::runtime::stop::Stop;
 use rustc_hash::FxHashMap;
 
@@ -83,6 +85,8 @@ pub(crate) struct ListenerOptions {
     /// Idle time after which the kernel probes the client's machine; a machine that is unresponsive
     /// loses its connection after about twice the time. `None` does not probe.
     pub(crate) keepalive: Option<Duration>,
+    /// Without it, a connection stays on the worker that had the fewest fibers.
+    pub(crate) placement: Option<Placement>,
 }
 
 /// Probes that a client's machine may leave unanswered; the default of Linux.
@@ -145,16 +149,44 @@ pub(crate) struct Connection<T> {
     /// It ends, and other clients do not see it any more. Relaxed: no other data depends on it.
     has_left: AtomicBool,
     fiber: OnceLock<Fiber>,
+    /// The last fiber that has served it on another worker.
+    borrower: Spin<Option<Fiber>>,
+    /// Whether it follows the [`Placement`] of its listener.
+    pub(crate) is_movable: bool,
 }
 
 impl<T> Connection<T> {
     /// Marks the arrival of a request. False when the server is stopping: then it must not be
     /// executed.
+    #[inline]
     pub(crate) fn begin(&self) -> bool {
-        let now = time::recent();
-        self.last_request.lock(|last| *last = Some(now));
-        // Pairs with `close`: one of the two leaves Idle.
-        self.state.compare_exchange(IDLE, BUSY, Ordering::AcqRel, Ordering::Acquire).is_ok()
+        let now = time::now();
+        self.last_request.lock(|last| {
+            *last = Some(now);
+            self.leave_idle(BUSY)
+        })
+    }
+
+    /// Returns whether it was idle. The caller holds the lock of `last_request`.
+    #[inline]
+    fn leave_idle(&self, state: u8) -> bool {
+        // Pairs with `end`.
+        let is_idle = self.state.load(Ordering::Acquire) == IDLE;
+        if is_idle {
+            self.state.store(state, Ordering::Release);
+        }
+        is_idle
+    }
+
+    /// The first fiber of the connection. Cancelling it also cancels a borrower.
+    pub(crate) fn owner(&self) -> Fiber {
+        self.fiber.get().expect("it is set before the client is served").clone()
+    }
+
+    /// Notes that the calling fiber serves it from now on. False if it was killed meanwhile.
+    pub(crate) fn lend(&self) -> bool {
+        drop(self.borrower.lock(|borrower| borrower.replace(fiber_runtime::current())));
+        !self.has_left()
     }
 
     /// Marks that the reply was sent.
@@ -174,8 +206,7 @@ impl<T> Connection<T> {
 
     /// Ends the connection if it is idle. Returns whether it was.
     pub(crate) fn close(&self) -> bool {
-        let was_idle =
-            self.state.compare_exchange(IDLE, CLOSING, Ordering::AcqRel, Ordering::Acquire).is_ok();
+        let was_idle = self.last_request.lock(|_| self.leave_idle(CLOSING));
         if was_idle {
             self.cancel();
         }
@@ -206,9 +237,9 @@ impl<T> Connection<T> {
     }
 
     fn cancel(&self) {
-        if let Some(fiber) = self.fiber.get() {
-            fiber.cancel();
-        }
+        // The first fiber would pass it on only when its own worker runs it.
+        let borrower = self.borrower.lock(|borrower| borrower.clone());
+        borrower.iter().chain(self.fiber.get()).for_each(Fiber::cancel);
     }
 }
 
@@ -294,6 +325,17 @@ impl<T: Send + Sync + 'static> Listener<T> {
     /// Clients must speak TLS from now on. Called once, before the server accepts.
     pub(crate) fn encrypt(&self, tls: ServerTls) {
         assert!(self.tls.set(tls).is_ok(), "a listener has one certificate");
+    }
+
+    pub(crate) fn placement(&self) -> Option<&Placement> {
+        self.options.placement.as_ref()
+    }
+
+    /// Lets the placement follow the load, until the server stops.
+    pub(crate) fn start_placement(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        let follow = move || this.placement().into_iter().for_each(|it| it.follow_load(&this.stop));
+        FiberBuilder::new().name("placement").worker(HOME).spawn(follow).detach();
     }
 
     /// How many connections there are.
@@ -435,6 +477,11 @@ impl<T: Send + Sync + 'static> Listener<T> {
             let interval = (idle / KEEPALIVE_PROBES).max(Duration::from_secs(1));
             let _ = stream.set_keepalive(Some((idle, interval)));
         }
+        let (workers, is_movable) = match self.placement().map(|it| it.fixed_worker(self.len())) {
+            None => (client_workers(), false),
+            Some(Some(worker)) => (worker..worker + 1, false),
+            Some(None) => (HOME..HOME + 1, true),
+        };
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let connection = Arc::new(Connection {
             id,
@@ -446,37 +493,38 @@ impl<T: Send + Sync + 'static> Listener<T> {
             has_left: AtomicBool::new(false),
             state: AtomicU8::new(IDLE),
             fiber: OnceLock::new(),
+            borrower: Spin::new(None),
+            is_movable,
         });
         self.connections.lock(|connections| connections.insert(id, connection.clone()));
         self.open.add(1);
         self.accepted.increment();
         let listed = Listed { listener: self.clone(), id };
         let serve = serve.clone();
-        let served =
-            FiberBuilder::new().name("client").balanced_among(kv_process::runtime::client_workers()).spawn({
-                let connection = connection.clone();
-                move || {
-                    // Set on both sides: here before `is_stopping` is read, so that `stop` finds
-                    // every connection, and below before the next connection is accepted, which may
-                    // take the place of this one.
-                    let _ = connection.fiber.set(fiber_runtime::current());
-                    if listed.listener.is_stopping() {
-                        return;
-                    }
-                    match Stream::accept(stream, tls.as_ref(), Arc::clone(&listed.listener.traffic)) {
-                        Ok(stream) => serve(&stream, &connection),
-                        Err(error) => {
-                            listed.listener.not_encrypted.increment();
-                            tracing::info!(
-                                target: "kvserver::listener",
-                                peer = %connection.peer,
-                                %error,
-                                "client refused"
-                            );
-                        }
+        let served = FiberBuilder::new().name("client").balanced_among(workers).spawn({
+            let connection = connection.clone();
+            move || {
+                // Set on both sides: here before `is_stopping` is read, so that `stop` finds
+                // every connection, and below before the next connection is accepted, which may
+                // take the place of this one.
+                let _ = connection.fiber.set(fiber_runtime::current());
+                if listed.listener.is_stopping() {
+                    return;
+                }
+                match Stream::accept(stream, tls.as_ref(), Arc::clone(&listed.listener.traffic)) {
+                    Ok(stream) => serve(&stream, &connection),
+                    Err(error) => {
+                        listed.listener.not_encrypted.increment();
+                        tracing::info!(
+                            target: "kvserver::listener",
+                            peer = %connection.peer,
+                            %error,
+                            "client refused"
+                        );
                     }
                 }
-            });
+            }
+        });
         let _ = connection.fiber.set(served.fiber().clone());
         served.detach();
     }

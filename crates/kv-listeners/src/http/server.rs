@@ -39,6 +39,7 @@ impl Server {
         let refusal =
             b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 21\r\nConnection: close\r\n\r\ntoo many connections\n";
         let options = ListenerOptions {
+            placement: None,
             name: "http",
             limit: config.max_connections,
             full: Full::CloseIdlest,

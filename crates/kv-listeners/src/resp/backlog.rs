@@ -13,18 +13,17 @@
 //! memory than the waiting requests. A million `GET`s therefore wait as requests, a million `SET`s
 //! as replies. The helpers end when all replies are sent.
 //!
-//! All three fibers run on one worker, so their shared state needs no lock.
+//! All three fibers run on one worker, so none waits for a lock. The locks let a connection be sent
+//! to another worker.
 
-use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io::Write as _;
 use std::net::Shutdown;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use fiber_runtime::sync::Notify;
+use fiber_runtime::sync::{Mutex, Notify};
 use fiber_runtime::{FiberBuilder, JoinHandle, time, yield_now};
 use kv_process::net::stream::Stream;
 use kv_values::budget::{Account, Budget, Charge, Part};
@@ -64,7 +63,7 @@ pub(super) enum Next {
 
 /// The requests and replies that wait for one client. Dropping it ends the helpers.
 pub(super) struct Backlog {
-    shared: Rc<Shared>,
+    shared: Arc<Shared>,
     /// Both are there until the backlog ends.
     reader: Option<JoinHandle<()>>,
     writer: Option<JoinHandle<()>>,
@@ -74,10 +73,9 @@ struct Shared {
     config: Arc<Config>,
     metrics: Arc<Metrics>,
     budget: Arc<Budget>,
-    state: RefCell<State>,
+    state: Mutex<State>,
     /// The bytes that wait, and the charge for them.
-    bytes: Cell<usize>,
-    charge: RefCell<Charge>,
+    counted: Mutex<(usize, Charge)>,
     /// The connection waits here for a change.
     changed: Notify,
     /// The writer waits here for replies.
@@ -109,19 +107,18 @@ impl Backlog {
         stream: &Stream,
         replies: Output,
     ) -> Backlog {
-        let shared = Rc::new(Shared {
+        let shared = Arc::new(Shared {
             config: Arc::clone(config),
             metrics: Arc::clone(metrics),
             budget: Arc::clone(budget),
-            state: RefCell::default(),
-            bytes: Cell::new(0),
-            charge: RefCell::new(account.charge(Part::Backlogs)),
+            state: Mutex::default(),
+            counted: Mutex::new((0, account.charge(Part::Backlogs))),
             changed: Notify::new(),
             replies: Notify::new(),
         });
         shared.add(replies);
         let spawn = |name, body: fn(&Shared, &Stream)| {
-            let shared = Rc::clone(&shared);
+            let shared = Arc::clone(&shared);
             let stream = stream.share();
             FiberBuilder::new().name(name).spawn_local(move || body(&shared, &stream))
         };
@@ -132,7 +129,7 @@ impl Backlog {
 
     /// Holds the blocking command with whose reply it has started, until all of that is sent.
     pub(super) fn hold(&self, wait: Wait) {
-        let mut state = self.shared.state.borrow_mut();
+        let mut state = self.shared.state.lock();
         if state.reply_bytes == 0 && state.end.is_none() { wait.note_sent() } else { state.wait = Some(wait) }
     }
 
@@ -145,7 +142,7 @@ impl Backlog {
     pub(super) fn wait_for_turn(&self) -> Result<(), End> {
         loop {
             {
-                let state = self.shared.state.borrow();
+                let state = self.shared.state.lock();
                 if let Some(end) = &state.end {
                     return Err(end.clone());
                 }
@@ -162,7 +159,7 @@ impl Backlog {
     pub(super) fn next(&self, buffer: &mut BytesMut, bytes: usize) -> Result<Next, End> {
         loop {
             {
-                let mut state = self.shared.state.borrow_mut();
+                let mut state = self.shared.state.lock();
                 if let Some(end) = &state.end {
                     return Err(end.clone());
                 }
@@ -189,7 +186,7 @@ impl Backlog {
     pub(super) fn wait_until_sent(&self) -> Result<(), End> {
         loop {
             {
-                let state = self.shared.state.borrow();
+                let state = self.shared.state.lock();
                 match &state.end {
                     Some(end) => return Err(end.clone()),
                     None if state.reply_bytes == 0 => return Ok(()),
@@ -203,7 +200,7 @@ impl Backlog {
     /// Ends the helpers after all replies were sent. Requests that arrived in the last moment go to
     /// the end of `buffer`.
     pub(super) fn finish(mut self, buffer: &mut BytesMut) {
-        self.shared.state.borrow_mut().is_complete = true;
+        self.shared.state.lock().is_complete = true;
         self.shared.replies.notify_one();
         if let Some(reader) = &self.reader {
             reader.cancel();
@@ -212,7 +209,7 @@ impl Backlog {
         for helper in [self.reader.take(), self.writer.take()].into_iter().flatten() {
             drop(helper.join());
         }
-        for requests in &self.shared.state.borrow().requests {
+        for requests in &self.shared.state.lock().requests {
             buffer.extend_from_slice(requests);
         }
     }
@@ -223,7 +220,7 @@ impl Backlog {
         self.shared.drop_requests();
         loop {
             {
-                let state = self.shared.state.borrow();
+                let state = self.shared.state.lock();
                 if state.end == Some(End::Disconnected) {
                     return false;
                 }
@@ -257,7 +254,8 @@ impl Drop for Backlog {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        self.uncount(self.bytes.get());
+        let (bytes, _) = *self.counted.get_mut();
+        self.uncount(bytes);
     }
 }
 
@@ -271,7 +269,7 @@ impl Shared {
     fn add(&self, replies: Output) {
         let bytes = weight(&replies);
         {
-            let mut state = self.state.borrow_mut();
+            let mut state = self.state.lock();
             state.reply_bytes += bytes;
             state.replies.push_back(replies);
             self.count(bytes);
@@ -282,14 +280,16 @@ impl Shared {
     /// Counts bytes that wait from now on.
     fn count(&self, bytes: usize) {
         self.metrics.backlog_bytes.add(bytes as i64);
-        self.bytes.set(self.bytes.get() + bytes);
-        self.charge.borrow_mut().set(self.bytes.get());
+        let (all, charge) = &mut *self.counted.lock();
+        *all += bytes;
+        charge.set(*all);
     }
 
     fn uncount(&self, bytes: usize) {
         self.metrics.backlog_bytes.add(-(bytes as i64));
-        self.bytes.set(self.bytes.get() - bytes);
-        self.charge.borrow_mut().set(self.bytes.get());
+        let (all, charge) = &mut *self.counted.lock();
+        *all -= bytes;
+        charge.set(*all);
     }
 
     /// The error for the client, if more waits than the limits allow.
@@ -313,7 +313,7 @@ impl Shared {
     }
 
     fn drop_requests(&self) {
-        let mut state = self.state.borrow_mut();
+        let mut state = self.state.lock();
         self.uncount(state.request_bytes);
         state.request_bytes = 0;
         state.requests.clear();
@@ -328,7 +328,7 @@ fn read_on(shared: &Shared, stream: &Stream) {
     let mut arrived = Vec::new();
     while let Ok(1..) = stream.read_append(&mut arrived, READ_BYTES) {
         {
-            let mut state = shared.state.borrow_mut();
+            let mut state = shared.state.lock();
             if state.end.is_some() {
                 arrived.clear();
             } else {
@@ -358,7 +358,7 @@ fn weight(replies: &Output) -> usize {
 fn write_on(shared: &Shared, stream: &Stream) {
     loop {
         let (next, is_complete) = {
-            let mut state = shared.state.borrow_mut();
+            let mut state = shared.state.lock();
             (state.replies.pop_front(), state.is_complete)
         };
         let Some(mut replies) = next else {
@@ -373,7 +373,7 @@ fn write_on(shared: &Shared, stream: &Stream) {
         let mut to = stream;
         let sent = replies.send(&mut to).and_then(|()| to.flush());
         {
-            let mut state = shared.state.borrow_mut();
+            let mut state = shared.state.lock();
             state.reply_bytes -= bytes;
             shared.uncount(bytes);
             if sent.is_err() {

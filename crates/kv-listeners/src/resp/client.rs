@@ -1,11 +1,12 @@
 //! `Client`: the part of a connection that other fibers see.
 
 use std::collections::BTreeSet;
-use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
+use kv_protocol::command::Call;
 use kv_protocol::command::events::Topic;
 use kv_store::redis::{blocking, borrow};
 
@@ -24,7 +25,7 @@ pub(crate) struct Client {
     login: Spin<Option<Login>>,
     pub(super) subscriptions: Spin<Names>,
     /// The command in which it is blocked.
-    blocked_in: Spin<Option<Vec<Bytes>>>,
+    blocked_in: Spin<Option<Arc<Call>>>,
 }
 
 /// What a client subscribes to, for each topic.
@@ -90,15 +91,15 @@ impl Client {
     /// The keys for which it is blocked, each with its database.
     pub(super) fn awaited_keys(&self) -> Vec<(u8, Bytes)> {
         let database = self.shown.lock(|shown| shown.database);
-        let words = self.blocked_in.lock(|words| words.clone());
-        let needed = words.and_then(|words| blocking::needs(&borrow(&words))).unwrap_or_default();
+        let call = self.blocked_in.lock(|call| call.clone());
+        let needed = call.and_then(|call| blocking::needs(&borrow(&call.words))).unwrap_or_default();
         needed.into_keys().map(|(key, _)| (database, key)).collect()
     }
 
     /// Whether its request waits for others: it is blocked, is a replica, or asks a Sentinel.
     /// A client that is blocked after a write does not count, because its wait can be interrupted.
     pub(super) fn is_waiting(&self) -> bool {
-        (self.blocked_in.lock(|words| words.is_some()) && !self.is_blocked_after_write())
+        (self.blocked_in.lock(|call| call.is_some()) && !self.is_blocked_after_write())
             || self.shown.lock(|shown| shown.is_replica || shown.command.starts_with("sentinel"))
     }
 
@@ -107,9 +108,9 @@ impl Client {
         self.is_blocked_after_write.load(Ordering::Relaxed)
     }
 
-    pub(super) fn note_blocked(&self, words: Option<Vec<Bytes>>, is_after_write: bool) {
+    pub(super) fn note_blocked(&self, call: Option<Arc<Call>>, is_after_write: bool) {
         self.is_blocked_after_write.store(is_after_write, Ordering::Relaxed);
-        drop(self.blocked_in.lock(|own| std::mem::replace(own, words)));
+        drop(self.blocked_in.lock(|own| std::mem::replace(own, call)));
     }
 
     /// The requests for which the client needs its rights as long as it is connected.
@@ -121,7 +122,7 @@ impl Client {
             all.flat_map(|(command, names)| names.into_iter().map(move |name| vec![command.into(), name]));
         subscriptions
             .chain(self.shown.lock(|shown| shown.is_monitor).then(|| vec!["monitor".into()]))
-            .chain(self.blocked_in.lock(|words| words.clone()))
+            .chain(self.blocked_in.lock(|call| call.clone()).map(|call| call.words.clone()))
             .collect()
     }
 

@@ -15,6 +15,7 @@ mod failure;
 
 mod memory;
 
+mod moves;
 mod plan;
 mod replicate;
 mod replies;
@@ -30,8 +31,9 @@ use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use fiber_runtime::time;
+use kv_node::shards::Port;
 use kv_process::net::stream::Stream;
-use kv_store::redis::Spec;
+use kv_process::runtime::placement::{Placement, Seat};
 
 use super::access::{self, Login};
 use super::backlog::{self, Backlog};
@@ -43,6 +45,7 @@ use super::ports::PortKind;
 use super::push::queue::PushHandle;
 use super::state::ServerState;
 use crate::listener::Connection;
+use moves::Exit;
 
 /// Bytes of the first read, and of reads from a client that sends little.
 const MIN_READ: usize = 4 * 1024;
@@ -83,6 +86,9 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         server,
         stream,
         connection,
+        placement: server.listener.placement().filter(|_| connection.is_movable),
+        seat: Seat::default(),
+        port: server.port_of(connection.local.port()),
         identity: server.ports.identity(connection.local.port()),
         decoder: if login.is_stranger() {
             Decoder::new(access::STRANGER)
@@ -119,13 +125,17 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         client.session.quit = true;
     }
     // Disconnected is the silent end; everything that wants a reply had one.
-    let _ = client.run();
+    let _ = client.run_on_each_seat();
 }
 
 struct ClientConnection<'a> {
     server: &'a Arc<ServerState>,
     stream: &'a Stream,
     connection: &'a Connection<Client>,
+    /// There if the connection can move to another worker.
+    placement: Option<&'a Placement>,
+    seat: Seat,
+    port: Port,
     /// See [`Ports::identity`](super::ports::Ports::identity).
     identity: Option<PortKind>,
     session: Session,
@@ -138,7 +148,7 @@ struct ClientConnection<'a> {
     short_read: Vec<u8>,
     spare: Option<Box<plan::Planned>>,
     /// The row of the last request, if that has gone to the node as a command of its own.
-    last_row: Option<&'static Spec>,
+    last_row: Option<execute::Row>,
     /// When the request that is not complete began, and how many bytes of it have arrived.
     partial: Option<(Instant, usize)>,
     output: Output,
@@ -177,10 +187,11 @@ impl Drop for ClientConnection<'_> {
 }
 
 impl ClientConnection<'_> {
-    fn run(&mut self) -> Result<(), Disconnected> {
+    #[inline(never)]
+    fn run(&mut self) -> Result<Exit, Disconnected> {
         if self.session.quit {
             self.send()?;
-            return self.end_after_replies();
+            return self.close();
         }
         let mut batch = Batch::default();
         loop {
@@ -194,7 +205,7 @@ impl ClientConnection<'_> {
             }
             if !batch.is_empty() {
                 if !self.begin() {
-                    return if self.backlog.is_some() { self.end_after_replies() } else { Ok(()) };
+                    return if self.backlog.is_some() { self.close() } else { Ok(Exit::Closed) };
                 }
                 if self.server.hold.is_on() && !self.connection.data.is_in_pipeline() {
                     self.wait_for_hold(&batch)?;
@@ -217,7 +228,7 @@ impl ClientConnection<'_> {
                 self.connection.data.note_pipeline(is_in_pipeline);
                 let is_last = self.server.last_replies.has_begun() && !is_in_pipeline;
                 if self.session.quit || (is_last && self.session.transaction_bytes() == 0) {
-                    return self.end_after_replies();
+                    return self.close();
                 }
                 self.pause();
             }
@@ -237,11 +248,15 @@ impl ClientConnection<'_> {
                 }
                 self.output.error(&text);
                 self.send()?;
-                return self.end_after_replies();
+                return self.close();
             }
             let is_waiting = batch.is_empty() || self.buffer.is_empty();
             if !batch.is_empty() {
                 self.forget(&mut batch);
+                let moves = self.has_old_seat() && self.change_seat();
+                if moves {
+                    return Ok(Exit::Moves);
+                }
             }
             if is_waiting && !self.memory.account.is_evicted() {
                 self.read()?;
@@ -252,12 +267,17 @@ impl ClientConnection<'_> {
         }
     }
 
+    fn close(&mut self) -> Result<Exit, Disconnected> {
+        self.end_after_replies().map(|()| Exit::Closed)
+    }
+
     /// Whether the client still has to give the password.
     fn is_stranger(&self) -> bool {
         self.session.login.is_stranger()
     }
 
     /// Marks that requests are executed. False when the server is stopping: then they must not be.
+    #[inline(always)]
     fn begin(&self) -> bool {
         if self.backlog.is_some() { !self.server.listener.is_stopping() } else { self.connection.begin() }
     }

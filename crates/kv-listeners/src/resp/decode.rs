@@ -28,10 +28,11 @@ use bytes::{Bytes, BytesMut};
 use kv_protocol::command::CommandError;
 use kv_protocol::command::inline::split_words;
 use kv_protocol::command::program::is_payload;
-use kv_protocol::command::received::{Checked, Flags, Input, Received, SharedInput};
+use kv_protocol::command::received::{Checked, Flags, Input, SharedInput};
 use kv_protocol::command::span::Span;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
 use kv_store::redis::AsWords;
+use smallvec::SmallVec;
 
 /// What one client may send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,7 +115,7 @@ pub enum ProtocolError {
 /// for, and then only a reference count goes up.
 #[derive(Debug, Default)]
 pub struct Batch {
-    /// Shared with the [`Received`] commands that are being executed.
+    /// Shared with the commands that are being executed.
     input: SharedInput,
     /// An empty range stands for a request that was not kept.
     requests: Vec<Span>,
@@ -141,7 +142,7 @@ impl Batch {
     /// Request `index`. Panics when there is none.
     #[inline]
     pub(super) fn request(&self, index: usize) -> Arguments<'_> {
-        Arguments { input: &self.input.bytes, spans: &self.input.spans[self.requests[index].range()] }
+        Arguments::of(&self.input, self.requests[index])
     }
 
     /// Request `index` for the node. It was checked against its row.
@@ -150,10 +151,9 @@ impl Batch {
         Checked::new(&self.input, self.requests[index], database, row, flags)
     }
 
-    /// Returns one of its commands as an object of its own.
     #[inline]
-    pub(super) fn received(&self, command: Checked) -> Received {
-        Received::new(&self.input, command)
+    pub(super) fn input(&self) -> &SharedInput {
+        &self.input
     }
 
     /// Why request `index` was not kept, if it was not.
@@ -216,6 +216,12 @@ impl AsWords for Arguments<'_> {
 }
 
 impl<'a> Arguments<'a> {
+    /// Returns the words of `input` with these indices.
+    #[inline]
+    pub(super) fn of(input: &'a Input, words: Span) -> Arguments<'a> {
+        Arguments { input: &input.bytes, spans: &input.spans[words.range()] }
+    }
+
     /// How many words there are, the command's name included.
     #[expect(clippy::len_without_is_empty, reason = "a request that is executed is never empty")]
     pub fn len(&self) -> usize {
@@ -223,7 +229,7 @@ impl<'a> Arguments<'a> {
     }
 
     /// Word `index` for looking at. Panics when there is none: arity is checked before.
-    #[inline]
+    #[inline(always)]
     pub fn get(&self, index: usize) -> &'a [u8] {
         &self.input[self.spans[index].range()]
     }
@@ -234,19 +240,8 @@ impl<'a> Arguments<'a> {
     }
 
     /// The words as the function of a command takes them.
-    pub(super) fn borrowed(&self) -> Vec<&'a [u8]> {
+    pub(super) fn borrowed(&self) -> SmallVec<[&'a [u8]; 8]> {
         self.tail(0).collect()
-    }
-
-    /// A copy that lasts longer than the batch, without the rest of it.
-    pub(super) fn keep(&self) -> Kept {
-        let mut input = Vec::with_capacity(self.spans.iter().map(|span| span.len()).sum());
-        let spans = self.spans.iter().map(|span| {
-            let start = input.len();
-            input.extend_from_slice(&self.input[span.range()]);
-            Span::from(start..input.len())
-        });
-        Kept { spans: spans.collect(), input: input.into() }
     }
 
     /// Returns the first `count` words, or all if there are fewer.
@@ -268,21 +263,44 @@ impl<'a> Arguments<'a> {
     }
 }
 
-/// A request that is executed later.
-#[derive(Debug)]
+/// Copies of requests that are executed later, without the rest of their batches.
+#[derive(Debug, Default)]
 pub(super) struct Kept {
-    input: Bytes,
+    bytes: Vec<u8>,
     spans: Vec<Span>,
 }
 
 impl Kept {
-    pub(super) fn words(&self) -> Arguments<'_> {
-        Arguments { input: &self.input, spans: &self.spans }
+    /// The most [bytes](Kept::bytes) of all requests.
+    pub(super) const MAX_BYTES: usize = Span::MAX;
+
+    /// Adds a request, and returns the indices of its words.
+    pub(super) fn push(&mut self, words: Arguments<'_>) -> Span {
+        if self.spans.is_empty() {
+            // Most transactions have arrived whole, and are short.
+            self.bytes.reserve(words.input.len().min(1024));
+            self.spans.reserve(16);
+        }
+        let first = self.spans.len();
+        for word in words.tail(0) {
+            self.spans.push(Span::from(self.bytes.len()..self.bytes.len() + word.len()));
+            self.bytes.extend_from_slice(word);
+        }
+        Span::from(first..self.spans.len())
     }
 
-    /// The memory it takes.
+    /// The memory that the requests take. The spare room of a large buffer is not touched.
     pub(super) fn bytes(&self) -> usize {
-        self.input.len() + std::mem::size_of_val(&self.spans[..])
+        self.bytes.len() + size_of_val(&self.spans[..])
+    }
+
+    /// The memory that the requests would take with one more.
+    pub(super) fn bytes_with(&self, words: Arguments<'_>) -> usize {
+        self.bytes() + words.spans.iter().map(|span| span.len() + size_of::<Span>()).sum::<usize>()
+    }
+
+    pub(super) fn into_input(self) -> SharedInput {
+        SharedInput::new(Input { bytes: self.bytes.into(), spans: self.spans })
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) struct Transaction {
 /// The reply to one command of a transaction.
 pub(super) enum Part {
     /// It is there already.
-    Here(Output),
+    Here(Box<Output>),
     /// It is the next one of the program.
     OfProgram(&'static Spec),
 }
@@ -70,7 +70,7 @@ pub(super) fn encode_transaction(
             out.array(parts.len());
             for part in parts {
                 match part {
-                    Part::Here(reply) => out.append(reply),
+                    Part::Here(reply) => out.append(*reply),
                     Part::OfProgram(_) => {
                         out.reply(replies.next().expect("each command has a reply"), version)
                     }

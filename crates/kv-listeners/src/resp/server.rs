@@ -13,6 +13,7 @@ use kv_config::Password;
 use kv_node::traces::Traces;
 use kv_process::background::Job;
 use kv_process::metrics::Registry;
+use kv_process::runtime::placement::Placement;
 use kv_process::runtime::spawn_for;
 use kv_protocol::wire::proto::ClientsResponse;
 use kv_store::redis::monitor::Monitors;
@@ -66,6 +67,8 @@ impl Server {
             full: Full::Refuse,
             refusal,
             keepalive: config.keepalive,
+            // The backend of another program has no executor to be near to.
+            placement: node.cluster().and_then(|_| Placement::new()),
         };
         let listener = Listener::new(options, metrics);
         let state = ServerState::new(sockets[0].local_addr()?, config, node, listener, metrics);
@@ -142,6 +145,7 @@ impl Server {
         spawn_for(state, "sentinel", |state| sentinel::watch::act_as_sentinel(state));
         spawn_for(state, "follow-users", |state| state.follow_users());
         spawn_for(state, "follow-shards", follow_shards);
+        state.listener.start_placement();
         state.registrar.start();
         state.delivery.start();
         state.orphans.start();

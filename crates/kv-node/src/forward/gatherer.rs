@@ -10,23 +10,26 @@
 //! ```
 //!
 //! A worker has one open job in each [`Lane`]. The job stays open until the ready connections have
-//! run, and waits for no timer. A batch that has nobody to share with is a job of its own, on the
-//! fiber of its connection.
+//! run. A batch that has nobody to share with is a job of its own, on the fiber of its connection.
+//!
+//! In a node with few workers, a small job of writes also [waits](pace) for more clients.
 //!
 //! The gatherer judges no failure. A job ends early after a large, slow or refused command, as any
 //! batch does, and each batch that it has not begun then becomes a job of its own.
 //!
-//! If the outcome of a job is unknown, so is the outcome of all its writes. Waiting for more
-//! clients would save a tenth of the CPU time, and cost as much throughput.
+//! If the outcome of a job is unknown, so is the outcome of all its writes.
+
+mod pace;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::Range;
 use std::rc::{Rc, Weak};
-use std::sync::Arc;
+use std::sync::{self, Arc};
 use std::time::{Duration, Instant};
 
 use fiber_rpc::trace::TraceContext;
 use fiber_runtime::{Fiber, FiberBuilder, time};
+use kv_process::runtime;
 use kv_protocol::command::{Error, Program, ReadMode, Refusal};
 use kv_store::redis::Needs;
 use kv_store::redis::spec::FAST;
@@ -38,6 +41,7 @@ use super::dispatcher::Dispatcher;
 use super::forwarder::Destination;
 use super::leaders::identity;
 use crate::group::{Answer, Forwarding, Group, Operation, Operations, RequestOptions};
+use pace::{MAX_WAIT, Pace};
 
 /// In an idle lane, a shared job begins only if this number of other fibers is ready to run.
 const MIN_READY: Tunable = Tunable::new(3, &[3, 0, 0]);
@@ -49,6 +53,10 @@ const DELAY_MICROS: Tunable = Tunable::new(0, &[0, 2000, 20_000]);
 const FULL_PROGRAMS: Tunable = Tunable::new(256, &[256, 3]);
 const FULL_BYTES: usize = 128 << 10;
 
+/// A job with this number of programs waits for no more. It is better executed during the fsync of
+/// the job before it.
+const ENOUGH_PROGRAMS: usize = 64;
+
 /// This number of reads is a job of its own: to copy them would cost more than it saves.
 const MANY_READS: usize = 8;
 
@@ -58,15 +66,20 @@ const REPLY_BYTES: Tunable = Tunable::new(1 << 20, &[1 << 20, 1 << 20, 40]);
 /// The batches of a job have the deadline of the first one. Their own is at most this much later.
 const DEADLINE_SLACK: Duration = Duration::from_millis(25);
 
+/// With this number of lanes, a worker drops those without a job before it adds another one.
+const MANY_LANES: usize = 32;
+
 thread_local! {
-    /// The lanes in which this worker has jobs.
-    static LANES: RefCell<Vec<(Key, Weak<Lane>)>> = const { RefCell::new(Vec::new()) };
+    /// The lanes in which this worker has had jobs: a few for each shard.
+    static LANES: RefCell<Vec<(Key, Rc<Lane>)>> = const { RefCell::new(Vec::new()) };
 }
 
 #[derive(Clone)]
 pub struct Gatherer {
-    pub group: Arc<Group>,
-    pub dispatcher: Arc<Dispatcher>,
+    /// Its address distinguishes the nodes that share a worker.
+    identity: Arc<()>,
+    group: Arc<Group>,
+    pub(crate) dispatcher: Arc<Dispatcher>,
 }
 
 /// Batches of different kinds share no job. So no read waits for a commit, and no other write gets
@@ -81,8 +94,8 @@ enum Kind {
 /// What the batches of a lane have in common.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Key {
-    /// The address of the gatherer, because several nodes may share a worker.
-    node: usize,
+    /// The address of [`Gatherer::identity`].
+    gatherer: usize,
     to: Destination,
     shard: u64,
     kind: Kind,
@@ -90,10 +103,24 @@ struct Key {
     forwarding: Forwarding,
 }
 
-/// The jobs of a worker that have the same [`Key`]. Each of them holds the lane until it returns.
+/// The jobs of a worker that have the same [`Key`].
 #[derive(Default)]
 struct Lane {
+    /// Keeps the address in its key from being used again.
+    owner: sync::Weak<()>,
     open: RefCell<Weak<SharedJob>>,
+    /// Whether its small jobs wait for more clients.
+    waits: bool,
+    pace: RefCell<Pace>,
+    /// The members of the last shared job. The next one is likely to have as many.
+    last_members: Cell<usize>,
+}
+
+/// Counts a job as in flight until it is dropped.
+struct Flight<'a> {
+    lane: &'a Lane,
+    members: usize,
+    sent: Instant,
 }
 
 /// # Invariants
@@ -103,6 +130,8 @@ struct SharedJob {
     /// The deadlines of the batches that may join.
     deadlines: Range<Instant>,
     opened: Instant,
+    /// Its sender, while that waits for more clients.
+    waiting: RefCell<Option<Fiber>>,
     /// The batches of the members, one after the other.
     programs: RefCell<Vec<Program>>,
     payload_bytes: Cell<usize>,
@@ -131,6 +160,10 @@ struct Sender {
 }
 
 impl Gatherer {
+    pub fn new(group: &Arc<Group>, dispatcher: &Arc<Dispatcher>) -> Gatherer {
+        Gatherer { identity: Arc::new(()), group: Arc::clone(group), dispatcher: Arc::clone(dispatcher) }
+    }
+
     /// Has a shard execute the first programs of a batch, at least one.
     pub(crate) fn run(
         &self,
@@ -147,23 +180,27 @@ impl Gatherer {
         let Some((kind, bytes)) = classify(batch, &options) else { return alone(options) };
         let RequestOptions { read_mode, forwarding, origin, .. } = options;
         let key = Key {
-            node: std::ptr::from_ref(self).addr(),
+            gatherer: Arc::as_ptr(&self.identity).addr(),
             to,
             shard: origin.shard,
             kind,
             read_mode,
             forwarding,
         };
-        let lane = Lane::of(key);
+        let lane = Lane::of(key, self);
         let open = lane.open.borrow().upgrade().filter(|job| job.takes(options.deadline));
         let job = match open {
             Some(job) => job,
-            None if Rc::strong_count(&lane) == 1 && fiber_runtime::ready_fibers() < MIN_READY.get() => {
+            None if lane.pace.borrow().is_idle(began) && fiber_runtime::ready_fibers() < MIN_READY.get() => {
+                let _flight = lane.begin_flight(1);
                 return alone(options);
             }
-            None => self.open(key, lane, options),
+            None => self.open(key, &lane, options),
         };
         let member = job.add(batch, bytes, origin.client);
+        if lane.waits && (job.has_enough() || lane.pace.borrow().is_complete(member + 1)) {
+            job.end_wait();
+        }
         match job.await_answers(member) {
             Ok(answers) if answers.iter().all(is_skipped) => {
                 tracing::debug!(
@@ -179,20 +216,23 @@ impl Gatherer {
 
     /// Begins the open job of a lane, which closes the former one.
     #[inline(never)]
-    fn open(&self, key: Key, lane: Rc<Lane>, options: RequestOptions) -> Rc<SharedJob> {
-        let expected = FULL_PROGRAMS.get().min(1 + fiber_runtime::ready_fibers());
+    fn open(&self, key: Key, lane: &Rc<Lane>, options: RequestOptions) -> Rc<SharedJob> {
+        let expected =
+            FULL_PROGRAMS.get().min(lane.last_members.get().max(1 + fiber_runtime::ready_fibers()));
         let job = Rc::new(SharedJob {
             options: RequestOptions { reply_bytes: REPLY_BYTES.get(), ..options },
             deadlines: options.deadline..options.deadline + DEADLINE_SLACK,
             opened: time::recent(),
+            waiting: RefCell::default(),
             programs: RefCell::default(),
             payload_bytes: Cell::new(0),
             members: RefCell::new(Vec::with_capacity(expected)),
             end: OnceCell::new(),
             charge: Cell::default(),
         });
-        lane.open.replace(Rc::downgrade(&job));
-        let sender = Sender { gatherer: self.clone(), key, lane, job: Rc::clone(&job) };
+        let former = lane.open.replace(Rc::downgrade(&job));
+        former.upgrade().iter().for_each(|former| former.end_wait());
+        let sender = Sender { gatherer: self.clone(), key, lane: Rc::clone(lane), job: Rc::clone(&job) };
         FiberBuilder::new().name("shared-job").spawn_local(move || sender.run()).detach();
         job
     }
@@ -226,20 +266,66 @@ fn classify(batch: &[Program], options: &RequestOptions) -> Option<(Kind, usize)
 
 impl Lane {
     #[inline(always)]
-    fn of(key: Key) -> Rc<Lane> {
+    fn of(key: Key, gatherer: &Gatherer) -> Rc<Lane> {
+        let found =
+            LANES.with_borrow(|lanes| Some(Rc::clone(&lanes.iter().rfind(|(other, _)| *other == key)?.1)));
+        found.unwrap_or_else(|| Lane::add(key, gatherer))
+    }
+
+    #[cold]
+    fn add(key: Key, gatherer: &Gatherer) -> Rc<Lane> {
+        let lane = Rc::new(Lane {
+            owner: Arc::downgrade(&gatherer.identity),
+            waits: key.kind != Kind::Reads && runtime::has_few_workers(),
+            ..Lane::default()
+        });
         LANES.with_borrow_mut(|lanes| {
-            let found = lanes.iter().find(|(other, _)| *other == key).and_then(|(_, lane)| lane.upgrade());
-            found.unwrap_or_else(|| {
-                lanes.retain(|(_, lane)| lane.strong_count() > 0);
-                let lane = Rc::default();
-                lanes.push((key, Rc::downgrade(&lane)));
-                lane
-            })
-        })
+            lanes.retain(|(_, lane)| lane.owner.strong_count() > 0);
+            if lanes.len() >= MANY_LANES {
+                lanes.retain(|(_, lane)| Rc::strong_count(lane) > 1);
+            }
+            lanes.push((key, Rc::clone(&lane)));
+        });
+        lane
+    }
+
+    fn begin_flight(&self, members: usize) -> Flight<'_> {
+        self.pace.borrow_mut().note_sent(members);
+        Flight { lane: self, members, sent: time::recent() }
+    }
+}
+
+impl Drop for Flight<'_> {
+    fn drop(&mut self) {
+        let mut pace = self.lane.pace.borrow_mut();
+        pace.note_return();
+        if self.lane.waits {
+            let open = self.lane.open.borrow().upgrade();
+            let clients = self.members + open.as_ref().map_or(0, |job| job.members.borrow().len());
+            pace.expect(clients, self.sent, time::recent());
+            open.iter().for_each(|job| job.end_wait());
+        }
     }
 }
 
 impl SharedJob {
+    /// Waits until [`SharedJob::end_wait`] or `until`. An early wake-up only makes the job smaller.
+    fn wait(&self, until: Instant) {
+        self.waiting.replace(Some(fiber_runtime::current()));
+        fiber_runtime::park_until(Some(until));
+        self.waiting.take();
+    }
+
+    fn end_wait(&self) {
+        self.waiting.take().iter().for_each(Fiber::unpark);
+    }
+
+    /// Whether the fixed cost of a job is a small part of this one.
+    #[inline(always)]
+    fn has_enough(&self) -> bool {
+        self.programs.borrow().len() >= ENOUGH_PROGRAMS || self.payload_bytes.get() >= FULL_BYTES
+    }
+
     /// Whether a batch with this deadline may join.
     #[inline(always)]
     fn takes(&self, deadline: Instant) -> bool {
@@ -257,7 +343,7 @@ impl SharedJob {
             // Clients tend to send batches of one length.
             programs.reserve(FULL_PROGRAMS.get().min(members.capacity() * batch.len()));
         }
-        programs.extend_from_slice(batch);
+        Program::clone_all(batch, &mut programs);
         self.payload_bytes.update(|sum| sum + bytes);
         members.push(Member {
             fiber: fiber_runtime::current(),
@@ -289,6 +375,8 @@ impl Sender {
         if self.is_open() {
             self.lane.open.take();
         }
+        self.lane.last_members.set(self.members());
+        let _flight = self.lane.begin_flight(self.members());
         let end = self.send().map(|answers| self.distribute(answers));
         let unsent = self.job.programs.borrow().len();
         assert_eq!(unsent, 0, "programs have joined a job after it was sent");
@@ -306,13 +394,40 @@ impl Sender {
     /// Lets the connections join that are ready.
     fn gather(&self) {
         match DELAY_MICROS.get() {
-            // A write that comes a moment later would cost an fsync of its own.
-            0 if matches!(self.key.kind, Kind::Writes | Kind::Scripts) => fiber_runtime::yield_last(),
+            0 if matches!(self.key.kind, Kind::Writes | Kind::Scripts) => self.gather_writes(),
             // A new fiber starts after a few others. If none of these has joined, the ready fibers
             // have other work, and a read does not wait for them.
             0 if self.members() == 1 => {}
             0 => fiber_runtime::yield_now(),
             micros => time::sleep(Duration::from_micros(micros as u64)),
+        }
+    }
+
+    /// Lets writes join as long as they keep arriving. One that came a moment later would cost an
+    /// fsync of its own.
+    fn gather_writes(&self) {
+        let Sender { lane, job, .. } = self;
+        let until = job.opened + MAX_WAIT;
+        let wants_more = || lane.waits && self.is_open() && !job.has_enough();
+        if wants_more() && lane.pace.borrow().has_flight() {
+            tracing::debug!(target: "kvserver::forward::gatherer", "a job waits for the job before it");
+            job.wait(until);
+        }
+        let awaited = lane.pace.borrow().awaits_until(self.members());
+        if let Some(expected_by) = awaited.filter(|_| wants_more()) {
+            tracing::debug!(
+                target: "kvserver::forward::gatherer",
+                "a job waits for the clients of the job before it"
+            );
+            job.wait(until.min(expected_by));
+        }
+        loop {
+            let before = self.members();
+            fiber_runtime::yield_last();
+            let goes_on = self.members() >= 2 * before || (self.members() > before && time::now() < until);
+            if !goes_on || !wants_more() {
+                return;
+            }
         }
     }
 
@@ -335,7 +450,9 @@ impl Sender {
         };
         // They are dropped before their connections go on, which use the memory again.
         let programs = Arc::new(job.programs.take());
-        dispatcher.dispatch(key.to, &Operations::shared(&programs), options, &refusal)
+        let answers = dispatcher.dispatch(key.to, &Operations::shared(&programs), options, &refusal);
+        Arc::into_inner(programs).iter_mut().for_each(Program::drop_all);
+        answers
     }
 
     fn distribute(&self, answers: Vec<Answer<Program>>) {

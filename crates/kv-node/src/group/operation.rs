@@ -204,10 +204,10 @@ impl Operation for Program {
     }
 
     fn only_consumes(&self) -> bool {
-        if let Program::Received(received) = self {
-            return only_consumes(&[received.word(0)]);
+        match self.received() {
+            Some(all) => !all.is_empty() && all.iter().all(|it| only_consumes(&[it.word(0)])),
+            None => !self.calls().is_empty() && self.calls().iter().all(|call| only_consumes(&call.words)),
         }
-        !self.calls().is_empty() && self.calls().iter().all(|call| only_consumes(&call.words))
     }
 
     fn route(&self) -> Route {
@@ -231,7 +231,7 @@ impl Operation for Program {
             }
             Program::Single(_) | Program::Received(_) => stop.error("command"),
             Program::Choice(_) => stop.error("transaction"),
-            Program::Transaction { .. } => stop.transaction_error(),
+            Program::Transaction { .. } | Program::Queued(_) => stop.transaction_error(),
             _ => kv_protocol::unknown_variant(),
         };
         Ok(Reply::Error(error.into()))

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use fiber_rpc::tls::{ClientTls, ServerTls, TlsStream};
 use fiber_runtime::net::TcpStream;
+use fiber_runtime::sync::select;
 use fiber_runtime::time;
 
 use crate::metrics::Counter;
@@ -90,6 +91,16 @@ impl Stream {
         self.tcp().is_peer_closed()
     }
 
+    /// An arm of `select!` that is ready when the socket has input, or its end.
+    pub fn new_input(&self) -> impl select::Operation {
+        select::new_input(self.tcp())
+    }
+
+    /// See [`TcpStream::deregister`].
+    pub fn deregister(&self) {
+        self.tcp().deregister();
+    }
+
     #[inline]
     fn received(&self, result: io::Result<usize>) -> io::Result<usize> {
         result.inspect(|bytes| self.traffic.iter().for_each(|it| it.received.add(*bytes as u64)))
@@ -132,9 +143,13 @@ impl Stream {
     /// no more have arrived.
     #[inline]
     pub fn read_append(&self, buffer: &mut Vec<u8>, max: usize) -> io::Result<usize> {
-        if let Socket::Plain(stream) = &self.socket {
-            return self.received(stream.read_append(buffer, max));
+        match &self.socket {
+            Socket::Plain(stream) => self.received(stream.read_append(buffer, max)),
+            Socket::Tls(_) => self.decrypt_arrived(buffer, max),
         }
+    }
+
+    fn decrypt_arrived(&self, buffer: &mut Vec<u8>, max: usize) -> io::Result<usize> {
         let before = buffer.len();
         // A read with TLS returns what one read of the socket has brought, however little that is.
         let read = self.decrypt(buffer, max)?;

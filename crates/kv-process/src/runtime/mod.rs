@@ -5,7 +5,7 @@
 //!
 //! | workers | owner | executor and apply | connections and background fibers |
 //! |---|---|---|---|
-//! | 1 to 3 | 0 | 0 | all |
+//! | 1 to 3 | 0 | 0 | all; Redis clients [prefer 0](placement) |
 //! | 4 or more | 0 | 1, or 0 in a node without peers | from 2 on |
 //!
 //! Sharing lowers the highest throughput on a large machine. With peers and enough workers, the
@@ -13,6 +13,7 @@
 
 pub mod date;
 pub mod panics;
+pub mod placement;
 pub mod stop;
 
 use std::cell::Cell;
@@ -43,6 +44,11 @@ pub fn start_reclaimer() {
     let Some(reclaimer) = Reclaimer::claim() else { return };
     // Without the thread, the last owner of a collection frees it.
     let _ = std::thread::Builder::new().name("kv-free-values".to_owned()).spawn(|| reclaimer.run());
+}
+
+/// Whether connections share a worker with the executor and the Raft owner.
+pub fn has_few_workers() -> bool {
+    Handle::current().workers() < MANY_WORKERS
 }
 
 /// The workers of the connections. Those before them are kept free.

@@ -26,6 +26,9 @@ pub mod program;
 
 pub mod received;
 
+#[doc(hidden)]
+pub mod queued;
+
 pub mod reply;
 
 pub mod choice;

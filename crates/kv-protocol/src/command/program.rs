@@ -20,19 +20,24 @@
 //!
 //! In such entries a command keeps its meaning for ever, see `machine/old_entries.rs`.
 
+pub use super::queued::Watched;
 pub use super::reply::Reply;
 
 pub use super::call::{Call, DATABASES, MAX_CALLS, MAX_SHORT_CALLS, is_payload};
 
+use std::sync::Arc;
+
 use bytes::Bytes;
+use fiber_runtime::sync::Stock;
 
 use super::binary_form::{put_answer, take_answer};
-use super::call::{check_calls, put_words, take_database};
+use super::call::{check_calls, take_database};
 use super::choice::Choice;
 use super::codec::{DecodeError, Reader, VERSION, put_bytes, put_varint};
 use super::effect::{self, Effects};
 use super::error::Error;
 use super::limits::{CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use super::queued::{Queued, watched_bytes};
 use super::received::Received;
 use super::reply::Types;
 use super::since::CORRECTED_SINCE;
@@ -52,17 +57,6 @@ const STAMPED: u8 = 2;
 
 /// Tag of [`Program::Limited`].
 const LIMITED: u8 = 4;
-
-/// A key that must not have changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Watched {
-    /// The key's database.
-    pub database: u8,
-    /// The key.
-    pub key: Bytes,
-    /// What `WATCH` gave for it.
-    pub revision: u64,
-}
 
 /// Commands that are executed as one. Nothing else happens between them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,6 +89,9 @@ pub enum Program {
     /// The form that [`Program::Single`] has inside a node. No backend gets it.
     #[doc(hidden)]
     Received(Received),
+    /// The form that [`Program::Transaction`] has inside a node. No backend gets it.
+    #[doc(hidden)]
+    Queued(Arc<Queued>),
 }
 
 impl Program {
@@ -109,8 +106,47 @@ impl Program {
             Program::Single(call) => std::slice::from_ref(call),
             Program::Received(received) => std::slice::from_ref(received.call()),
             Program::Transaction { calls, .. } => calls,
+            Program::Queued(queued) => queued.calls(),
             Program::Choice(choice) => choice.calls(),
             Program::Limited { program, .. } => program.calls(),
+        }
+    }
+
+    /// The commands, if they come from a connection of this node.
+    #[doc(hidden)]
+    #[inline]
+    pub fn received(&self) -> Option<&[Received]> {
+        match self {
+            Program::Received(received) => Some(std::slice::from_ref(received)),
+            Program::Queued(queued) => Some(queued.commands()),
+            _ => None,
+        }
+    }
+
+    /// Appends clones of `programs` to `list`, with one atomic operation for a whole pipeline.
+    #[doc(hidden)]
+    #[inline]
+    pub fn clone_all(programs: &[Program], list: &mut Vec<Program>) {
+        let mut stock = Stock::default();
+        for program in programs {
+            match program {
+                Program::Received(it) => {
+                    list.push(Program::Received(it.clone_with(&mut stock, programs.len())))
+                }
+                other => list.push(other.clone()),
+            }
+        }
+    }
+
+    /// Clears `list`, with one atomic operation for a whole pipeline.
+    #[doc(hidden)]
+    #[inline]
+    pub fn drop_all(list: &mut Vec<Program>) {
+        let mut stock = Stock::default();
+        while let Some(program) = list.pop() {
+            if let Program::Received(received) = program {
+                stock.put(received.into_input());
+            }
         }
     }
 
@@ -120,11 +156,14 @@ impl Program {
         matches!(self, Program::Single(_) | Program::Received(_)).then(|| &self.calls()[0])
     }
 
-    /// Returns a copy without a [`Program::Received`].
+    /// Returns a copy without the forms that only a node has.
     #[doc(hidden)]
     pub fn to_public(&self) -> Program {
         match self {
-            Program::Received(received) => Program::Single(received.call().clone()),
+            Program::Received(received) => Program::Single(received.to_call()),
+            Program::Queued(queued) => {
+                Program::Transaction { watched: queued.watched().to_vec(), calls: queued.calls().to_vec() }
+            }
             Program::Limited { user, program } => {
                 Program::Limited { user: user.clone(), program: Box::new(program.to_public()) }
             }
@@ -138,6 +177,7 @@ impl Program {
         match self {
             Program::Single(_) | Program::Received(_) => &[],
             Program::Transaction { watched, .. } => watched,
+            Program::Queued(queued) => queued.watched(),
             Program::Choice(_) => &[],
             Program::Limited { program, .. } => program.watched(),
         }
@@ -148,14 +188,17 @@ impl Program {
     pub fn payload_bytes(&self) -> usize {
         match self {
             Program::Received(received) => received.payload_bytes(),
-            Program::Choice(choice) => choice.payload_bytes(),
             _ => self.sum_bytes(),
         }
     }
 
     fn sum_bytes(&self) -> usize {
-        let watched = self.watched().iter().map(|watched| watched.key.len() + 16).sum::<usize>();
-        watched + self.calls().iter().map(Call::payload_bytes).sum::<usize>()
+        match self {
+            Program::Single(call) => call.payload_bytes(),
+            Program::Queued(queued) => queued.payload_bytes(),
+            Program::Choice(choice) => choice.payload_bytes(),
+            _ => watched_bytes(self.watched()) + self.calls().iter().map(Call::payload_bytes).sum::<usize>(),
+        }
     }
 
     /// Checks the program against what a node is configured to take in. Lengths of keys and of
@@ -181,6 +224,7 @@ impl Program {
         }
         match self {
             Program::Choice(choice) => choice.check(limits),
+            Program::Queued(queued) if queued.is_short(limits) => Ok(()),
             _ => check_calls(self.calls(), self.payload_bytes(), limits),
         }
     }
@@ -193,18 +237,15 @@ impl Program {
             }
             Program::Received(received) => {
                 out.push(1);
-                put_words(out, received.database(), received.words());
+                received.put(out);
             }
             Program::Transaction { watched, calls } => {
-                out.push(2);
-                put_varint(out, watched.len() as u64);
-                for Watched { database, key, revision } in watched {
-                    out.push(*database);
-                    put_bytes(out, key);
-                    put_varint(out, *revision);
-                }
-                put_varint(out, calls.len() as u64);
+                put_transaction_head(out, watched, calls.len());
                 calls.iter().for_each(|call| call.put(out));
+            }
+            Program::Queued(queued) => {
+                put_transaction_head(out, queued.watched(), queued.commands().len());
+                queued.commands().iter().for_each(|command| command.put(out));
             }
             Program::Choice(choice) => {
                 out.push(3);
@@ -246,6 +287,17 @@ impl Program {
             tag => return Err(DecodeError::Tag { what: "program", tag }),
         })
     }
+}
+
+fn put_transaction_head(out: &mut Vec<u8>, watched: &[Watched], commands: usize) {
+    out.push(2);
+    put_varint(out, watched.len() as u64);
+    for Watched { database, key, revision } in watched {
+        out.push(*database);
+        put_bytes(out, key);
+        put_varint(out, *revision);
+    }
+    put_varint(out, commands as u64);
 }
 
 /// The binary form of programs, for forwarding.

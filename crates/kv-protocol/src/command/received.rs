@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use triomphe::Arc;
+use fiber_runtime::sync::{BulkArc, Stock};
 
 use super::call::{self, Call};
 use super::position;
@@ -21,7 +21,7 @@ pub struct Input {
 }
 
 /// An [`Input`] that the connection shares with the commands that are being executed.
-pub type SharedInput = Arc<Input>;
+pub type SharedInput = BulkArc<Input>;
 
 /// A request of an [`Input`] whose subcommand and arity the connection has checked.
 #[derive(Clone, Copy, Debug)]
@@ -127,13 +127,25 @@ impl Deref for Received {
 
 impl Received {
     #[inline]
-    pub fn new(input: &SharedInput, command: Checked) -> Received {
-        Received { input: Arc::clone(input), command, call: OnceLock::new() }
+    pub fn new(input: SharedInput, command: Checked) -> Received {
+        Received { input, command, call: OnceLock::new() }
+    }
+
+    /// Returns one of about `wanted` clones of commands, which are likely to share their input.
+    #[inline]
+    pub(super) fn clone_with(&self, stock: &mut Stock<Input>, wanted: usize) -> Received {
+        Received::new(stock.clone_of(&self.input, wanted), self.command)
+    }
+
+    #[inline]
+    pub(super) fn into_input(self) -> SharedInput {
+        self.input
     }
 
     #[inline]
     pub fn words(&self) -> impl ExactSizeIterator<Item = &[u8]> {
-        self.spans().iter().map(|span| &self.input.bytes[span.range()])
+        let bytes = &self.input.bytes[..];
+        self.spans().iter().map(move |span| &bytes[span.range()])
     }
 
     #[inline]
@@ -143,10 +155,16 @@ impl Received {
 
     /// Returns the command with words of its own, which the first call allocates.
     pub fn call(&self) -> &Call {
-        self.call.get_or_init(|| {
-            let words = self.spans().iter().map(|span| self.input.bytes.slice(span.range()));
-            Box::new(Call { database: self.database, words: words.collect() })
-        })
+        self.call.get_or_init(|| Box::new(self.to_call()))
+    }
+
+    pub(super) fn to_call(&self) -> Call {
+        let words = self.spans().iter().map(|span| self.input.bytes.slice(span.range()));
+        Call { database: self.database, words: words.collect() }
+    }
+
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        call::put_words(out, self.database, self.words());
     }
 
     #[inline]
@@ -158,7 +176,7 @@ impl Received {
 impl Clone for Received {
     #[inline]
     fn clone(&self) -> Received {
-        Received::new(&self.input, self.command)
+        Received::new(self.input.clone(), self.command)
     }
 }
 

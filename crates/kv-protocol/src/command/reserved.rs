@@ -75,15 +75,21 @@ pub fn reply_key(request_id: u64) -> LookupKey {
     lookup_key(REPLY, &request_id.to_be_bytes())
 }
 
+/// Whether a key holds the reply to a blocked client.
+#[inline]
+pub fn is_reply(database: u8, key: &[u8]) -> bool {
+    database == RESERVED_DATABASE && name(REPLY, key).is_some()
+}
+
 /// The bytes of a key and its value that count as data. The value of a reply does not: a blocking
 /// read must evict no key, and the replies of a node that has died must cause no `OOM`.
 #[inline]
 pub fn counted_bytes(database: u8, key: &[u8], value_bytes: usize) -> u64 {
-    let is_reply = database == RESERVED_DATABASE && name(REPLY, key).is_some();
-    (key.len() + if is_reply { 0 } else { value_bytes }) as u64
+    (key.len() + if is_reply(database, key) { 0 } else { value_bytes }) as u64
 }
 
 /// The name in `key`, if it is of this kind.
+#[inline]
 pub fn name<'a>(kind: &str, key: &'a [u8]) -> Option<&'a [u8]> {
     key.strip_prefix(RESERVED)?.strip_prefix(kind.as_bytes())?.strip_prefix(b"\xff")
 }

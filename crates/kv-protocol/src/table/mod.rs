@@ -63,8 +63,10 @@ pub const MAX_ROWS: usize = 1024;
 struct Table {
     /// First the commands of Redis clients. The subcommands of a command stand together.
     rows: &'static [Signature],
+    /// One for each row.
+    slots: &'static [Slot],
     /// The commands with a function, by open addressing.
-    index: &'static [Option<Slot>; MAX_ROWS],
+    index: &'static [Option<&'static Slot>; MAX_ROWS],
 }
 
 #[derive(Clone, Copy)]
@@ -75,6 +77,46 @@ struct Slot {
     row: &'static Signature,
 }
 
+/// Recognises the name of one command without a lookup.
+#[derive(Clone, Copy)]
+pub struct Spelling(&'static Slot);
+
+impl Spelling {
+    /// Whether `word` is that name, in any case.
+    #[inline(always)]
+    pub fn matches(self, word: &[u8]) -> bool {
+        self.0.matches(Name::of(word), word)
+    }
+}
+
+impl Signature {
+    /// Returns the spelling of its name.
+    #[inline]
+    pub fn spelling(&self) -> Spelling {
+        Spelling(&TABLE.slots[self.id])
+    }
+}
+
+impl Slot {
+    fn of(row: &'static Signature) -> Slot {
+        let case = |byte: u8| if byte.is_ascii_lowercase() { 0x20 } else { 0 };
+        let letters = Name::of(&row.name.bytes().map(case).collect::<Vec<_>>());
+        Slot { name: Name::of(row.name.as_bytes()), letters, row }
+    }
+
+    /// `wanted` is the [`Name`] of `word`.
+    #[inline(always)]
+    fn matches(&self, wanted: Name, word: &[u8]) -> bool {
+        let lower = Name(wanted.0, wanted.1 | self.letters.1, wanted.2 | self.letters.2);
+        lower == self.name && (word.len() <= 16 || self.matches_long(word))
+    }
+
+    #[cold]
+    fn matches_long(&self, word: &[u8]) -> bool {
+        word.eq_ignore_ascii_case(self.row.name.as_bytes())
+    }
+}
+
 static TABLE: LazyLock<Table> = LazyLock::new(|| Table::of(generated::SIGNATURES.to_vec()));
 
 impl Table {
@@ -82,25 +124,22 @@ impl Table {
         number(declared.iter_mut().collect());
         let rows = &*declared.leak();
         assert!(rows.len() < MAX_ROWS, "{} rows", rows.len());
+        let slots = &*Vec::from_iter(rows.iter().map(Slot::of)).leak();
         let mut index = vec![None; MAX_ROWS];
-        for row in rows.iter().filter(|row| row.id == row.command_id && !row.has(MISSING)) {
-            let name = Name::of(row.name.as_bytes());
-            let case = |byte: u8| if byte.is_ascii_lowercase() { 0x20 } else { 0 };
-            let letters = Name::of(&row.name.bytes().map(case).collect::<Vec<_>>());
-            let free = (name.slot()..).map(|slot| slot % MAX_ROWS).find(|slot| index[*slot].is_none());
-            index[free.expect("there are more slots than rows")] = Some(Slot { name, letters, row });
+        for own in slots.iter().filter(|Slot { row, .. }| row.id == row.command_id && !row.has(MISSING)) {
+            let free = (own.name.slot()..).map(|slot| slot % MAX_ROWS).find(|slot| index[*slot].is_none());
+            index[free.expect("there are more slots than rows")] = Some(own);
         }
-        Table { rows, index: index.leak().first_chunk().expect("the index has all its slots") }
+        Table { rows, slots, index: index.leak().first_chunk().expect("the index has all its slots") }
     }
 
     fn command(&self, name: &[u8]) -> Option<&'static Signature> {
         let wanted = Name::of(name);
         let mut slot = wanted.slot();
         loop {
-            let Slot { name: known, letters, row } = self.index[slot % MAX_ROWS].as_ref()?;
-            let lower = Name(wanted.0, wanted.1 | letters.1, wanted.2 | letters.2);
-            if lower == *known && (name.len() <= 16 || name.eq_ignore_ascii_case(row.name.as_bytes())) {
-                return Some(row);
+            let known = self.index[slot % MAX_ROWS]?;
+            if known.matches(wanted, name) {
+                return Some(known.row);
             }
             slot += 1;
         }
@@ -112,6 +151,7 @@ impl Table {
 struct Name(usize, u64, u64);
 
 impl Name {
+    #[inline(always)]
     fn of(name: &[u8]) -> Name {
         let length = name.len();
         if let (Some(head), Some(tail)) = (name.first_chunk(), name.last_chunk()) {

@@ -26,9 +26,21 @@ impl Needs {
     #[inline]
     pub fn of_program(program: &Program) -> Needs {
         match program {
-            Program::Received(it) => Needs { writes: it.writes(), lua: it.needs_lua() },
-            _ => needs(program.calls()),
+            Program::Received(it) => Needs::of_checked(it),
+            _ => Needs::of_commands(program),
         }
+    }
+
+    fn of_commands(program: &Program) -> Needs {
+        match program.received() {
+            Some(all) => all.iter().map(|it| Needs::of_checked(it)).fold(Needs::default(), Needs::with),
+            None => needs(program.calls()),
+        }
+    }
+
+    #[inline]
+    fn of_checked(command: &Checked) -> Needs {
+        Needs { writes: command.writes(), lua: command.needs_lua() }
     }
 
     #[inline]
@@ -48,9 +60,9 @@ pub fn needs(calls: &[Call]) -> Needs {
 
 /// Whether a program runs scripts, whose commands are not known before.
 pub fn runs_scripts(program: &Program) -> bool {
-    match program {
-        Program::Received(received) => received.signature().runs_scripts(),
-        _ => program.calls().iter().filter_map(|call| find(&&call.words[..])).any(Signature::runs_scripts),
+    match program.received() {
+        Some(all) => all.iter().any(|it| it.signature().runs_scripts()),
+        None => program.calls().iter().filter_map(|call| find(&&call.words[..])).any(Signature::runs_scripts),
     }
 }
 
@@ -59,9 +71,9 @@ pub fn runs_scripts(program: &Program) -> bool {
 pub fn runs_lua(program: &Program) -> bool {
     const LOADS: [&str; 3] = ["function|load", "function|restore", "script|load"];
     let has_code = |row: &Signature| row.runs_scripts() || LOADS.contains(&row.name);
-    match program {
-        Program::Received(received) => received.needs_lua() && has_code(received.signature()),
-        _ => program.calls().iter().filter_map(|call| find(&&call.words[..])).any(has_code),
+    match program.received() {
+        Some(all) => all.iter().any(|it| it.needs_lua() && has_code(it.signature())),
+        None => program.calls().iter().filter_map(|call| find(&&call.words[..])).any(has_code),
     }
 }
 
@@ -98,7 +110,9 @@ impl Program {
             _ if self.calls().len() > MAX_SHORT_CALLS => LONG_TRANSACTIONS_SINCE,
             Program::Choice(_) => CHOICE_SINCE,
             Program::Limited { .. } => USERS_SINCE,
-            Program::Single(_) | Program::Received(_) | Program::Transaction { .. } => Program::SINCE,
+            Program::Single(_) | Program::Received(_) | Program::Transaction { .. } | Program::Queued(_) => {
+                Program::SINCE
+            }
         };
         self.calls().iter().map(|call| since(&&call.words[..])).fold(form, u16::max)
     }

@@ -3,6 +3,7 @@
 use super::flags::{ALL_SHARDS, LUA, MULTI_SHARD, SHARED};
 use super::keys::KeySpec;
 use super::{AsWords, Signature, find};
+use crate::command::received::Received;
 use crate::command::reserved::is_hidden;
 use crate::command::{Program, Read, Request, Write};
 use crate::slots::{Slots, slot};
@@ -30,7 +31,6 @@ impl Route {
         if let Program::Received(received) = program {
             return Route::of_command(received.signature(), received.database(), received, true, is_whole);
         }
-        let calls = program.calls();
         let watched = program.watched();
         let is_single = match program {
             Program::Limited { program, .. } => program.single().is_some(),
@@ -40,8 +40,12 @@ impl Route {
         // Nodes up to 0.3.0 mark a `WATCH` that has failed with the revision 0.
         let watched =
             watched.iter().filter(|it| it.revision != 0).map(|it| Route::of_key(it.database, &it.key));
+        if let Program::Queued(queued) = program {
+            let route = |it: &Received| Route::of_command(it.signature(), it.database(), it, false, is_whole);
+            return queued.commands().iter().map(route).chain(watched).fold(Route::Any, Route::with);
+        }
         let compares = compares.iter().map(|it| Route::of_key(it.database, &it.key));
-        let calls = calls.iter().map(|call| {
+        let calls = program.calls().iter().map(|call| {
             let words = &call.words[..];
             find(&words)
                 .map_or(Route::Any, |row| Route::of_command(row, call.database, &words, is_single, is_whole))

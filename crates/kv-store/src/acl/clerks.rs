@@ -68,7 +68,9 @@ impl Rights {
         let compares = match &program {
             Program::Limited { .. } => return Err("only nodes act for other users".to_owned()),
             Program::Choice(choice) => choice.compares(),
-            Program::Single(_) | Program::Received(_) | Program::Transaction { .. } => &[],
+            Program::Single(_) | Program::Received(_) | Program::Transaction { .. } | Program::Queued(_) => {
+                &[]
+            }
             _ => kv_protocol::unknown_variant(),
         };
         self.check_calls(compares, program.calls())?;

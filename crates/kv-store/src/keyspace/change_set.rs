@@ -215,7 +215,7 @@ impl<'a> Changed<'a> {
         (self.database(), self.key())
     }
 
-    pub(crate) fn hash(self) -> u64 {
+    pub fn hash(self) -> u64 {
         self.change.hash
     }
 

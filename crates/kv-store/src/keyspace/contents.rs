@@ -88,6 +88,8 @@ pub(crate) struct Contents {
     /// Set before a revision with the record of a source is published, and cleared after one
     /// without it. Relaxed: the publication orders it.
     pub(crate) may_have_source: AtomicBool,
+    /// Set before a revision with a stored setting is published. Relaxed for the same reason.
+    pub(crate) may_have_settings: AtomicBool,
     /// It lacks the keys of clients, see [`Contents::vacated`].
     pub(super) is_vacated: bool,
 }
@@ -118,6 +120,7 @@ impl Contents {
             summary: PerThread::default(),
             is_shard: AtomicBool::new(false),
             may_have_source: AtomicBool::new(false),
+            may_have_settings: AtomicBool::new(false),
             is_vacated: false,
         }
     }
@@ -129,6 +132,7 @@ impl Contents {
         let vacated = Contents {
             is_shard: self.is_shard.load(Ordering::Relaxed).into(),
             may_have_source: self.may_have_source.load(Ordering::Relaxed).into(),
+            may_have_settings: self.may_have_settings.load(Ordering::Relaxed).into(),
             is_vacated: true,
             ..Contents::new()
         };

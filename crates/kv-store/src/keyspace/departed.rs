@@ -19,11 +19,15 @@ use kv_values::tunable::Tunable;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::removals::Removals;
+use super::reserved::is_reply;
 
-/// The number of buckets, of [`WAYS`] records each. They take 8 MiB, from the first removal on. A
-/// full bucket drops its oldest write.
+/// The number of buckets, of [`WAYS`] records each. They take up to 8 MiB. A full bucket
+/// drops its oldest write.
 const BUCKETS: Tunable = Tunable::new(1 << 15, &[1, 256]);
 const WAYS: usize = 16;
+
+/// The buckets that are allocated together, when the first of them is written.
+const CHUNK_BUCKETS: usize = 64;
 
 /// What has become of a watched key. Of several keys, the greatest verdict counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,8 +39,11 @@ pub(crate) enum Verdict {
 }
 
 /// 64 bits of a key's hash beside those of its bucket, and the entry that has last written the key.
-/// An array of zeros takes no memory until it is written.
 type Record = [u64; 2];
+type Bucket = [Record; WAYS];
+
+/// It is empty until it is written.
+type Chunk = Box<[Bucket]>;
 
 /// The writer notes a removal before it publishes that entry. So a reader finds a key either in the
 /// store or here.
@@ -44,30 +51,38 @@ type Record = [u64; 2];
 /// # Invariants
 /// No write that a bucket has dropped is newer than one of its records.
 pub(crate) struct Departed {
-    buckets: Spin<Vec<[Record; WAYS]>>,
+    chunks: Spin<Vec<Chunk>>,
     /// The removals that have no records: those before the snapshot, and flushes of many keys.
     pub(crate) unrecorded: Removals,
 }
 
 impl Departed {
     pub(crate) fn new() -> Departed {
-        Departed { buckets: Spin::default(), unrecorded: Removals::new() }
+        Departed { chunks: Spin::default(), unrecorded: Removals::new() }
     }
 
     /// Loads the bucket of a key that is about to be removed into the cache.
     pub(crate) fn prefetch(&self, database: u8, key: &[u8]) {
         let (bucket, _) = locate(database, key);
-        self.buckets.lock(|buckets| buckets.get(bucket).into_iter().for_each(prefetch));
+        self.chunks.lock(|chunks| find(chunks, bucket).into_iter().for_each(prefetch));
     }
 
     /// Notes that a key is gone which entry `written` has written.
     pub(crate) fn note(&self, database: u8, key: &[u8], written: u64) {
+        // Nobody watches the reply to a blocked client, and these would displace other records.
+        if is_reply(database, key) {
+            return;
+        }
         let (bucket, hash) = locate(database, key);
-        self.buckets.lock(|buckets| {
-            if buckets.is_empty() {
-                *buckets = vec![[[0; 2]; WAYS]; BUCKETS.get()];
+        self.chunks.lock(|chunks| {
+            if chunks.is_empty() {
+                chunks.resize(BUCKETS.get().div_ceil(CHUNK_BUCKETS), Chunk::default());
             }
-            let records = &mut buckets[bucket];
+            let chunk = &mut chunks[bucket / CHUNK_BUCKETS];
+            if chunk.is_empty() {
+                *chunk = vec![Bucket::default(); CHUNK_BUCKETS].into();
+            }
+            let records = &mut chunk[bucket % CHUNK_BUCKETS];
             let own = records.iter().position(|[other, _]| *other == hash);
             let oldest = || (0..WAYS).min_by_key(|way| records[*way][1]).expect("a bucket has records");
             let way = own.unwrap_or_else(oldest);
@@ -80,7 +95,7 @@ impl Departed {
     /// Returns whether a key that the store does not have was written after entry `since`.
     pub(crate) fn verdict(&self, database: u8, key: &[u8], since: u64) -> Verdict {
         let (bucket, hash) = locate(database, key);
-        let records = self.buckets.lock(|buckets| buckets.get(bucket).copied()).unwrap_or_default();
+        let records = self.chunks.lock(|chunks| find(chunks, bucket).copied()).unwrap_or_default();
         if records.iter().any(|[other, written]| *other == hash && *written > since) {
             Verdict::Changed
         } else if records.iter().all(|[_, written]| *written > since) {
@@ -97,6 +112,10 @@ impl std::fmt::Debug for Departed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Departed").finish_non_exhaustive()
     }
+}
+
+fn find(chunks: &[Chunk], bucket: usize) -> Option<&Bucket> {
+    chunks.get(bucket / CHUNK_BUCKETS)?.get(bucket % CHUNK_BUCKETS)
 }
 
 /// Returns the bucket of a key, and the hash in its record.

@@ -4,10 +4,10 @@
 use kv_protocol::command::position::hash;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct HashedKey<'a> {
-    pub(crate) bytes: &'a [u8],
+pub struct HashedKey<'a> {
+    pub bytes: &'a [u8],
     /// The [`hash`] of `bytes`.
-    pub(crate) hash: u64,
+    pub hash: u64,
 }
 
 impl<'a, T: AsRef<[u8]> + ?Sized> From<&'a T> for HashedKey<'a> {

@@ -55,7 +55,7 @@ pub(crate) mod due;
 pub mod footprint;
 pub(crate) mod horizon;
 pub(crate) mod item;
-pub(crate) mod key;
+pub mod key;
 mod keyset;
 mod names;
 pub mod page;

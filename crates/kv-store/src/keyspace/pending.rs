@@ -383,6 +383,10 @@ impl Pending {
         &self.open.notes[self.entry.notes..]
     }
 
+    pub(super) fn entry_empties_any(&self) -> bool {
+        self.entry.emptied != 0
+    }
+
     pub(super) fn entry_empties(&self, database: u8) -> bool {
         self.entry.emptied & 1 << database != 0
     }

@@ -103,7 +103,7 @@ impl View {
 
     /// The value that `CONFIG SET` has given a setting.
     pub fn setting(&self, name: &str) -> Option<i64> {
-        if self.contents.database(RESERVED_DATABASE).versions() == 0 {
+        if !self.contents.may_have_settings.load(Ordering::Relaxed) {
             return None;
         }
         let value =

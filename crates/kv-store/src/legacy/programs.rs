@@ -41,8 +41,8 @@ fn run(batch: &mut WriteBatch<'_>, program: &Program) -> Reply {
     #[deny(clippy::wildcard_enum_match_arm)]
     match program {
         Program::Single(_) | Program::Received(_) => call(batch, &program.calls()[0]),
-        Program::Transaction { watched, calls } => {
-            abort_reply(batch, watched).unwrap_or_else(|| transact(batch, calls))
+        Program::Transaction { .. } | Program::Queued(_) => {
+            abort_reply(batch, program.watched()).unwrap_or_else(|| transact(batch, program.calls()))
         }
         Program::Choice(choice) => choose_with(batch, choice, batch.seen_revision(), call),
         Program::Limited { program, .. } => run(batch, program),

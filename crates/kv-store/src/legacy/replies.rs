@@ -12,6 +12,9 @@ pub fn restore_types(program: &Program, reply: &mut Reply) {
         (Program::Transaction { calls, .. }, Reply::Array(replies)) => {
             calls.iter().zip(replies).for_each(|(call, reply)| restore(&&call.words[..], reply));
         }
+        (Program::Queued(queued), Reply::Array(replies)) => {
+            queued.commands().iter().zip(replies).for_each(|(command, reply)| restore(command, reply));
+        }
         (Program::Limited { program, .. }, reply) => restore_types(program, reply),
         _ => {}
     }

@@ -199,6 +199,7 @@ impl KvMachine {
     fn take_over(&mut self) {
         self.load_routes();
         self.note_source();
+        self.note_settings();
         self.complete_census();
         let store = &self.store;
         self.replaced = store.budget.charge(Part::Replaced);

@@ -1,6 +1,7 @@
 //! Shows the applied entries to readers, with their counts and the state hash, and frees the
 //! versions that they have replaced.
 
+use std::ops::Bound;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use super::garbage::Version;
 use super::{KvMachine, Totals};
 use crate::keyspace::Summary;
 use crate::keyspace::horizon::Horizon;
-use crate::keyspace::reserved::{RESERVED_DATABASE, SOURCE};
+use crate::keyspace::reserved::{self, RESERVED_DATABASE, SETTING, SOURCE};
 use crate::keyspace::usage::USAGE_BYTES;
 
 /// Replaced values and marks of removed keys with less memory wait for the next entries.
@@ -97,6 +98,15 @@ impl KvMachine {
     pub(super) fn note_source(&self) {
         let exists = self.contents.database(RESERVED_DATABASE).get(SOURCE, u64::MAX).is_some();
         self.contents.may_have_source.store(exists, Ordering::Relaxed);
+    }
+
+    /// Shows readers whether they must look for stored settings.
+    pub(super) fn note_settings(&self) {
+        let prefix = reserved::key(SETTING, b"");
+        self.contents.database(RESERVED_DATABASE).visit(Bound::Included(&prefix), u64::MAX, |key, _, _| {
+            self.contents.may_have_settings.fetch_or(key.starts_with(&prefix), Ordering::Relaxed);
+            false
+        });
     }
 
     /// Removes values that were replaced since the last publication and that no reader needs.

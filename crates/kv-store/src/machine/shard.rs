@@ -13,7 +13,7 @@ use super::handover::Handover;
 use crate::keyspace::WriteBatch;
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::capture::Captured;
-use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, SOURCE, is_shared};
+use crate::keyspace::reserved::{self, MAP, OWNERSHIP, RESERVED_DATABASE, SETTING, SOURCE, is_shared};
 
 #[derive(Debug, Default)]
 pub(super) struct Shard {
@@ -84,6 +84,10 @@ impl KvMachine {
 
     /// Notes that the present entry changes a reserved key.
     pub(super) fn note_reserved(&mut self, key: &[u8]) {
+        if reserved::is_reply(RESERVED_DATABASE, key) {
+            return;
+        }
+        self.contents.may_have_settings.fetch_or(reserved::name(SETTING, key).is_some(), Ordering::Relaxed);
         self.shard.has_changed |= key == OWNERSHIP || key == MAP;
         self.contents.may_have_source.fetch_or(key == SOURCE, Ordering::Relaxed);
         self.store.apply_events.shared_changes.fetch_add(u64::from(is_shared(key)), Ordering::SeqCst);

@@ -100,7 +100,7 @@ pub(super) fn timeout(word: &[u8]) -> Result<Duration> {
 /// if it does not wait.
 pub fn timeout_of(spec: &Spec, words: &[&[u8]]) -> Option<Duration> {
     let time = match spec.name {
-        _ if spec.is_in("stream") => {
+        _ if spec.group == "stream" => {
             Duration::from_millis(streams::Request::parse(Words(words)).ok()?.timeout?)
         }
         "blmpop" | "bzmpop" => timeout(words[1]).ok()?,
@@ -131,7 +131,11 @@ pub fn needs(words: &[&[u8]]) -> Option<Needed> {
         _ => Wanted::Member,
     };
     let keys = spec.keys_of(&words).filter(|(_, uses)| uses & ACCESS != 0);
-    Some(keys.map(|(index, _)| ((Bytes::copy_from_slice(words[index]), wanted.clone()), Id::ZERO)).collect())
+    let mut needed = Needed::new();
+    for (index, _) in keys {
+        needed.insert((Bytes::copy_from_slice(words[index]), wanted.clone()), Id::ZERO);
+    }
+    Some(needed)
 }
 
 /// Whether a command is one with which consumers do their work. It gives no reader of a stream
@@ -151,8 +155,11 @@ pub fn only_discards(words: &[Bytes]) -> bool {
 /// Returns words that mean later what `words` mean now.
 pub fn pinned(batch: &WriteBatch<'_>, words: &[&[u8]]) -> Vec<Bytes> {
     let is_read = words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"xread"));
-    is_read
-        .then(|| streams::pinned(batch, Words(words)).ok())
-        .flatten()
-        .unwrap_or_else(|| Words(words).to_vec())
+    is_read.then(|| streams::pinned(batch, Words(words)).ok()).flatten().unwrap_or_else(|| copy_words(words))
+}
+
+/// Returns copies of words that share one allocation.
+fn copy_words(words: &[&[u8]]) -> Vec<Bytes> {
+    let mut all = Bytes::from(words.concat());
+    words.iter().map(|word| all.split_to(word.len())).collect()
 }

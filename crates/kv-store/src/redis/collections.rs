@@ -40,6 +40,23 @@ pub(super) fn open<'a>(batch: &mut WriteBatch<'_>, key: &'a [u8], kind: Kind) ->
     Ok(Opened { key, is_new: collection.is_empty(), editor: batch.editor(collection), deadline, origin })
 }
 
+/// As [`open`], for a command that only removes. `None` if the key does not exist.
+#[inline]
+pub(super) fn open_existing<'a>(
+    batch: &mut WriteBatch<'_>,
+    key: &'a [u8],
+    kind: Kind,
+) -> Result<Option<Opened<'a>>> {
+    let key = batch.hashed(key);
+    match batch.open(batch.database(), key, kind) {
+        Ok((own, deadline, origin)) => {
+            Ok(Some(Opened { key, is_new: false, editor: batch.editor(own), deadline, origin }))
+        }
+        Err(false) => Ok(None),
+        Err(true) => Err(wrong_type()),
+    }
+}
+
 /// A collection that a command is changing. Its key changes with [`Opened::save`].
 pub(super) struct Opened<'a> {
     key: HashedKey<'a>,

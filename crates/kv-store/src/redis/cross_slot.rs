@@ -55,7 +55,11 @@ impl CrossSlotEffect {
         if let Program::Received(received) = program {
             return CrossSlotEffect::of_command(row_of(received), received.database(), received, is_whole);
         }
-        if program.calls().iter().any(|call| is_refused_in_shard(&&call.words[..])) {
+        let is_refused = match program.received() {
+            Some(all) => all.iter().any(|it| row_refuses(it.signature(), it)),
+            None => program.calls().iter().any(|call| is_refused_in_shard(&&call.words[..])),
+        };
+        if is_refused {
             return Some(CrossSlotEffect::Refused);
         }
         CrossSlotEffect::of_named_route(Route::of(program, is_whole), || name_of_program(program))

@@ -1,7 +1,7 @@
 //! The reply that lists records of a collection.
 //!
-//! For a connection it is [written as RESP](Strings) at once. Scripts, transactions and other nodes
-//! get an object for each element. So does a long reply, whose elements are metered one by one.
+//! For a connection it is [written as RESP](Strings) at once. Scripts and other nodes get an
+//! object for each element. So does a long reply, whose elements are metered one by one.
 //!
 //! An object for each element costs more than the command itself. A single value stays an object,
 //! because its allocation is a small part of its command.

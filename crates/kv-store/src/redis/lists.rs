@@ -8,8 +8,8 @@ use kv_values::value::{Collection, Kind};
 
 use super::blocking::timeout;
 use super::collections::{
-    at_least, change, end, fields, find, metered, open, positive, ranks, remove_ranks, replies, several,
-    side, signed,
+    at_least, change, end, fields, find, metered, open, open_existing, positive, ranks, remove_ranks,
+    replies, several, side, signed,
 };
 use super::extent::admitted;
 use super::listed::listed;
@@ -87,10 +87,7 @@ fn push(batch: &mut WriteBatch<'_>, words: Words<'_>, side: bool, creates: bool)
 
 /// Pops up to `count` elements. `None` if there is no list.
 fn take(batch: &mut WriteBatch<'_>, key: &[u8], side: bool, count: usize) -> Result<Option<Vec<Reply>>> {
-    let mut list = open(batch, key, Kind::List)?;
-    if list.is_empty() {
-        return Ok(None);
-    }
+    let Some(mut list) = open_existing(batch, key, Kind::List)? else { return Ok(None) };
     let ranks = admitted(batch, &list, end(list.len(), count, side));
     let elements = fields(batch, list.walk(ranks.clone(), side));
     remove_ranks(batch, &mut list, ranks);

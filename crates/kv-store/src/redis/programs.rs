@@ -28,7 +28,7 @@ pub fn name_of_program(program: &Program) -> &'static str {
     match program {
         Program::Single(call) => name_of(call.words.first().map(|word| &word[..])),
         Program::Received(received) => row_of(received).command().name,
-        Program::Transaction { .. } | Program::Choice(_) => "transaction",
+        Program::Transaction { .. } | Program::Queued(_) | Program::Choice(_) => "transaction",
         Program::Limited { program, .. } => name_of_program(program),
         _ => kv_protocol::unknown_variant(),
     }
@@ -42,7 +42,8 @@ pub fn run(batch: &mut WriteBatch<'_>, program: &Program) -> Reply {
     match program {
         Program::Received(received) => run_received(batch, received),
         Program::Single(one) => call(batch, one),
-        Program::Transaction { watched, calls } => transact(batch, watched, calls),
+        Program::Transaction { watched, calls } => transact(batch, watched, calls, call),
+        Program::Queued(queued) => transact(batch, queued.watched(), queued.commands(), run_received),
         Program::Choice(choice) => choose(batch, choice),
         // The session of its scripts names the user.
         Program::Limited { program, .. } => run(batch, program),
@@ -109,7 +110,14 @@ fn limit_long_reply(batch: &WriteBatch<'_>, words: &[&[u8]], held: usize, reply:
     batch.set_held(held + reply.memory_bytes());
 }
 
-fn transact(batch: &mut WriteBatch<'_>, watched: &[Watched], calls: &[Call]) -> Reply {
+/// `call` runs each command of the transaction.
+#[inline(never)]
+fn transact<C>(
+    batch: &mut WriteBatch<'_>,
+    watched: &[Watched],
+    calls: &[C],
+    call: impl Fn(&mut WriteBatch<'_>, &C) -> Reply,
+) -> Reply {
     if !watched.iter().filter(|it| it.revision != 0).all(|it| batch.admit(it.database, &it.key)) {
         return Reply::Null;
     }

@@ -229,7 +229,7 @@ impl Node {
         let barrier = ReadBarrier::new(&config, &peers, &group, &members, &forwarder);
         let dispatcher = Dispatcher::new(&config, &peers, &group, &clients, &leaders, &forwarder, &reads);
         let scanner = Scanner::new(&peers, &group, &forwarder, &barrier);
-        let gatherer = Gatherer { group: Arc::clone(&group), dispatcher: Arc::clone(&dispatcher) };
+        let gatherer = Gatherer::new(&group, &dispatcher);
         let shards = Shards::new(&group, Arc::new(gatherer));
         let clerks = ClerkRouter::new(&config, &group, &shards, &forwarder, &dispatcher);
         let auth = Auth::new(&group, &dispatcher, exposure);

@@ -258,7 +258,9 @@ fn open_resp(
     };
     node.group.set_listener(server.for_scripts());
     let handle = server.handle();
-    Ok((handle, FiberBuilder::new().name("resp").spawn(move || server.serve())))
+    // With few workers, new connections begin on this one, so accepting wakes no other thread.
+    let worker = kv_process::runtime::client_workers().start;
+    Ok((handle, FiberBuilder::new().name("resp").worker(worker).spawn(move || server.serve())))
 }
 
 fn server_limits(settings: &Settings, connections: ConnectionLimits) -> ServerLimits {

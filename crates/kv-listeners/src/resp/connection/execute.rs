@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use fiber_runtime::sync::Stock;
 use fiber_runtime::time;
 use kv_node::group::RequestOptions;
 use kv_node::shards::Port;
@@ -12,8 +13,9 @@ use kv_node::traces::{Traces, names};
 use kv_process::metrics::Sample;
 use kv_process::runtime::date::unix_time;
 use kv_protocol::command::events::Topic;
-use kv_protocol::command::received::{Checked, Flags};
+use kv_protocol::command::received::{Checked, Flags, Received};
 use kv_protocol::command::{Error, Program, ReadMode, Reply};
+use kv_protocol::table::Spelling;
 use kv_store::legacy;
 use kv_store::redis::monitor::Line;
 use kv_store::redis::spec::{BLOCKING, MULTI_SHARD, NOT_QUEUED};
@@ -39,8 +41,9 @@ const KEPT_REQUESTS: usize = 32;
 
 /// What the requests of a series have in common.
 #[derive(Clone, Copy)]
-struct Row {
+pub(super) struct Row {
     spec: &'static Spec,
+    name: Spelling,
     flags: Flags,
     has_one_key: bool,
 }
@@ -48,7 +51,7 @@ struct Row {
 impl Row {
     #[inline(always)]
     fn of(spec: &'static Spec) -> Row {
-        Row { spec, flags: spec.request_flags(), has_one_key: spec.has_one_key() }
+        Row { spec, name: spec.spelling(), flags: spec.request_flags(), has_one_key: spec.has_one_key() }
     }
 }
 
@@ -141,7 +144,7 @@ impl ClientConnection<'_> {
                 self.change_monitoring()?;
             }
             request += 1;
-            if request < batch.len() {
+            if request < batch.len() && self.last_row.is_some() {
                 request = self.plan_series(batch, request, &mut planned);
             }
         }
@@ -242,7 +245,7 @@ impl ClientConnection<'_> {
             return answers;
         }
         self.session.note_leaders_reply();
-        let run = |programs: &[Program]| node.run(programs, options, self.port());
+        let run = |programs: &[Program]| node.run(programs, options, self.port);
         if node.takes_programs() {
             return run(programs);
         }
@@ -267,10 +270,6 @@ impl ClientConnection<'_> {
         options
     }
 
-    pub(super) fn port(&self) -> Port {
-        self.server.port_of(self.connection.local.port())
-    }
-
     /// Has the node execute requests, and encodes their replies and those in between.
     fn execute_planned(
         &mut self,
@@ -285,7 +284,7 @@ impl ClientConnection<'_> {
             }
             answered += self.execute_first(batch, planned, answered, mode)?;
         }
-        planned.programs.clear();
+        Program::drop_all(&mut planned.programs);
         planned.charges.clear();
         planned.local_bytes = 0;
         Ok(())
@@ -340,7 +339,7 @@ impl ClientConnection<'_> {
         let answer = self.admit(&programs).and_then(|(_, deadline)| {
             self.server
                 .node
-                .run(&programs, self.options(deadline, self.session.read_mode), self.port())
+                .run(&programs, self.options(deadline, self.session.read_mode), self.port)
                 .pop()
                 .expect("each program has an answer")
         });
@@ -406,11 +405,11 @@ impl ClientConnection<'_> {
         };
         let is_queued = self.session.is_in_transaction() && !spec.has(NOT_QUEUED);
         self.server.metrics.requests[spec.command_id].increment();
-        self.connection.data.note_command(spec.name, &self.session);
         if is_queued {
             self.queue(spec, words, planned);
             return Next::Request;
         }
+        self.connection.data.note_command(spec.name, &self.session);
         let next = self.plan_found(batch, request, (spec, words), planned);
         // `CLIENT CACHING` holds for the next command or transaction.
         self.session.has_opted &=
@@ -427,31 +426,27 @@ impl ClientConnection<'_> {
     /// the next request.
     #[inline(never)]
     fn plan_series(&mut self, batch: &Batch, first: usize, planned: &mut Planned) -> usize {
-        let Some(spec) = self.last_row else { return first };
-        let words = batch.request(first);
-        if words.len() == 0 || !words.get(0).eq_ignore_ascii_case(spec.name.as_bytes()) {
-            return first;
-        }
+        let Some(row @ Row { spec, .. }) = self.last_row else { return first };
         let is_watched = self.session.tracking.is_some()
             || self.server.monitors.are_there()
             || self.server.pause.may_be_on();
         if is_watched || self.session.quit || !self.is_still_permitted() {
             return first;
         }
-        let name = words.get(0);
-        let row = Row::of(spec);
+        let mut stock = Stock::default();
         let mut end = first;
         while end < batch.len() {
             let words = batch.request(end);
             let is_next = spec.fits(words.len())
-                && (end == first || words.get(0) == name)
+                && row.name.matches(words.get(0))
                 && !spec.lacks_subcommand(&words)
                 && spec.check_reserved(self.session.database, &words).is_ok()
                 && self.session.login.check(&words).is_ok();
             if !is_next {
                 break;
             }
-            self.add_command(batch, self.checked(batch, end, row), planned);
+            let input = stock.clone_of(batch.input(), batch.len() - end);
+            self.add_command(Received::new(input, self.checked(batch, end, row)), planned);
             end += 1;
         }
         match planned.steps.back_mut() {
@@ -474,21 +469,21 @@ impl ClientConnection<'_> {
 
     /// Returns a permitted request as the node gets it.
     #[inline(always)]
-    fn checked(&self, batch: &Batch, request: usize, Row { spec, flags, has_one_key }: Row) -> Checked {
+    fn checked(&self, batch: &Batch, request: usize, Row { spec, flags, has_one_key, .. }: Row) -> Checked {
         let database = self.session.database;
         let has_one_key = has_one_key || (spec.has(MULTI_SHARD) && batch.request(request).len() == 2);
         if !has_one_key && let Some(cross_slot) = self.server.node.cluster().map(|it| it.cross_slot()) {
-            cross_slot.note_command(spec, database, batch.request(request), self.port() == Port::Plain);
+            cross_slot.note_command(spec, database, batch.request(request), self.port == Port::Plain);
         }
         batch.checked(request, spec.id, flags, database)
     }
 
     #[inline(always)]
-    fn add_command(&self, batch: &Batch, command: Checked, planned: &mut Planned) {
-        let program = planned.programs.push_mut(Program::Received(batch.received(command)));
+    fn add_command(&self, command: Received, planned: &mut Planned) {
         if command.needs_lua() && !self.session.login.is_free() {
-            *program = self.session.login.limit(program.clone());
+            return planned.programs.push(self.session.login.limit(Program::Received(command)));
         }
+        planned.programs.push(Program::Received(command));
     }
 
     /// Answers a request that is not executed.
@@ -516,7 +511,7 @@ impl ClientConnection<'_> {
 
     /// Keeps a request for `EXEC`.
     #[inline(never)]
-    fn queue(&mut self, spec: &Spec, words: Arguments<'_>, planned: &mut Planned) {
+    fn queue(&mut self, spec: &'static Spec, words: Arguments<'_>, planned: &mut Planned) {
         let limit = self.server.config.limits.request_bytes;
         let queued = match self.server.node.refusal_to_queue() {
             Some(error) => {
@@ -524,13 +519,11 @@ impl ClientConnection<'_> {
                 self.server.statistics.latencies.count_rejected(spec);
                 Err(error)
             }
-            None => self.session.queue(words, limit),
+            None => self.session.queue(spec, words, limit),
         };
-        if queued.is_ok() {
-            self.connection.data.note_command(spec.name, &self.session);
-        }
+        self.connection.data.note_command(spec.name, &self.session);
         planned.reply(&mut self.output, |out| match queued {
-            Ok(()) => out.simple("QUEUED"),
+            Ok(()) => out.raw(b"+QUEUED\r\n"),
             Err(error) => out.error(error),
         });
     }
@@ -550,15 +543,16 @@ impl ClientConnection<'_> {
         let error = match spec.run {
             Run::Read(_) | Run::Write(_) => {
                 self.session.note_reads(self.server, self.connection.id, spec, words);
-                let command = self.checked(batch, request, Row::of(spec));
+                let row = Row::of(spec);
+                let command = self.checked(batch, request, row);
                 if spec.has(BLOCKING)
                     && let Some(timeout) = blocking::timeout_of(spec, &words.borrowed())
                 {
                     return Next::Block(spec, timeout);
                 }
-                self.add_command(batch, command, planned);
+                self.add_command(Received::new(batch.input().clone(), command), planned);
                 planned.steps.push_back(step(None));
-                self.last_row = Some(spec).filter(|spec| !spec.has(BLOCKING) && spec.id == spec.command_id);
+                self.last_row = (!spec.has(BLOCKING) && spec.id == spec.command_id).then_some(row);
                 return Next::Request;
             }
             Run::Local(Local::Subscribe(topic)) => return Next::Subscribe(spec, topic),
@@ -607,7 +601,7 @@ impl ClientConnection<'_> {
 
     fn note_cross_slot(&self, program: &Program) {
         if let Some(cross_slot) = self.server.node.cluster().map(|it| it.cross_slot()) {
-            cross_slot.note_program(program, self.port() == Port::Plain);
+            cross_slot.note_program(program, self.port == Port::Plain);
         }
     }
 

@@ -44,7 +44,7 @@ impl ClientConnection<'_> {
     /// Notes the answer to a program: its error, if it has one.
     pub(super) fn note_answer(&mut self, program: &Program, error: Option<&Error>) {
         let may_be_resent = match error {
-            None => redis::only_reads(program),
+            None => return self.note_success(!redis::only_reads(program)),
             Some(Error::OutcomeUnknown { .. }) => false,
             // `EXEC` has ended the watch, so the transaction would run again without its condition.
             Some(_) => program.watched().is_empty(),
@@ -58,6 +58,14 @@ impl ClientConnection<'_> {
             }
             _ => self.session.pipeline.renew(),
         }
+    }
+
+    /// Notes that a program was executed.
+    pub(super) fn note_success(&mut self, writes: bool) {
+        if writes {
+            self.resend.forbid();
+        }
+        self.session.pipeline.renew();
     }
 
     #[cold]
@@ -83,7 +91,7 @@ impl ClientConnection<'_> {
     }
 
     fn unreached_slots(&self) -> Slots {
-        let cluster = self.server.node.cluster().filter(|_| self.port() == Port::Plain);
+        let cluster = self.server.node.cluster().filter(|_| self.port == Port::Plain);
         cluster.map(|it| it.unreached_slots()).unwrap_or_default()
     }
 

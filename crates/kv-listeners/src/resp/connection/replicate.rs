@@ -15,7 +15,7 @@ impl ClientConnection<'_> {
             stream: self.stream,
             login: self.session.login.clone(),
             handshake: self.session.handshake,
-            port: self.port(),
+            port: self.port,
             peer: self.connection.peer,
         };
         let start = match self.push_handle {

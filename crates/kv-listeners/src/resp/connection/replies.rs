@@ -128,11 +128,10 @@ impl ClientConnection<'_> {
                 if spec.writes() {
                     self.resend.forbid();
                 }
-                self.server.statistics.latencies.count_call(
-                    spec,
-                    took.duration(),
-                    matches!(reply, Reply::Error(_)),
-                );
+                self.server.statistics.latencies.count(spec, took, 1);
+                if let Reply::Error(_) = reply {
+                    self.server.statistics.latencies.count_failed(spec);
+                }
             }
         }
         let is_executed = reply::encode_transaction(&mut self.output, version, answer, parts);

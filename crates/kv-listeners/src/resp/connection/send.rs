@@ -70,7 +70,7 @@ impl ClientConnection<'_> {
         self.resend.settle(&mut self.output, self.session.pipeline.failure().is_some());
         // A node that has not caught up since its start may not know of the shards.
         let may_have_shards = || self.server.node.routes().is_some() || !self.server.access.knew_users();
-        if self.port() == Port::Cluster && may_have_shards() {
+        if self.port == Port::Cluster && may_have_shards() {
             self.output.reword_refusals(RETRIED_AT_ALL_SHARDS, "TRYAGAIN");
         }
         let errors = self.output.take_errors();
@@ -119,6 +119,7 @@ impl ClientConnection<'_> {
                 &self.memory.account,
                 self.stream,
                 self.connection.id,
+                self.connection.owner(),
             )
         });
         Ok(Arc::clone(&push_handle.push_queue))

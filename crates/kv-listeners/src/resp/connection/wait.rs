@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use fiber_runtime::sync::Notify;
-use fiber_runtime::{FiberBuilder, JoinHandle, time};
+use fiber_runtime::{FiberBuilder, JoinHandle, select, time};
 use kv_node::shards::Port;
 use kv_process::net::stream::Stream;
-use kv_protocol::command::{Program, Reply};
+use kv_protocol::command::{Call, Program, Reply};
 use kv_protocol::slots;
 use kv_store::redis::{self, CROSS_SLOT, Route, Run, Spec, blocking};
 use kv_values::budget::{Charge, Part};
@@ -24,6 +24,7 @@ use crate::resp::local::{self, Replies};
 use crate::resp::ports::PortKind;
 use crate::resp::push::blocked::{End, Mailbox};
 use crate::resp::push::orphans::Wait;
+use crate::resp::push::request;
 use crate::resp::reply;
 
 /// About the memory for a key that a client waits for, here and in the leader's queues.
@@ -35,6 +36,7 @@ const PILED_UP_BYTES: usize = 10 << 20;
 const PILED_UP_TIME: Duration = Duration::from_millis(250);
 
 /// Reads on while a client is blocked, to notice when it leaves: no element must go to it then.
+/// It starts when the socket has input, which few blocked clients send.
 struct Reader {
     arrived: Rc<RefCell<Vec<u8>>>,
     fiber: Option<JoinHandle<()>>,
@@ -97,24 +99,24 @@ impl ClientConnection<'_> {
         self.send()?;
         self.end_backlog()?;
         self.hold_pushes(false);
-        let call = local::call(self.session.database, words);
+        let call = Arc::new(local::call(self.session.database, words));
         let slot = match self.server.node.routes().map(|_| spec.route(call.database, &words)) {
-            Some(Route::Slot(slot)) if self.port() == Port::Plain => Some(slot),
+            Some(Route::Slot(slot)) if self.port == Port::Plain => Some(slot),
             Some(Route::Refused) => {
                 self.output.error(CROSS_SLOT);
                 return Ok(());
             }
             _ => None,
         };
-        let program = Program::Single(call.clone());
+        let program = || Program::Single(Call::clone(&call));
         let admitted = match self.outage {
-            Some(_) => self.admit(std::slice::from_ref(&program)).map(drop),
+            Some(_) => self.admit(&[program()]).map(drop),
             None => Ok(()),
         };
         if let Err(error) =
             admitted.and_then(|()| self.server.node.cluster().map_or(Ok(()), |it| it.check_loaded()))
         {
-            self.note_answer(&program, Some(&error));
+            self.note_answer(&program(), Some(&error));
             self.output.error(&self.error_line(words, &error));
             return Ok(());
         }
@@ -124,10 +126,15 @@ impl ClientConnection<'_> {
             return Err(Disconnected);
         }
         let is_after_write = self.identity.is_some() && self.resend.is_forbidden();
-        self.connection.data.note_blocked(Some(call.words.clone()), is_after_write);
+        self.connection.data.note_blocked(Some(Arc::clone(&call)), is_after_write);
         let socket = Arc::new(self.stream.share());
-        let mut wait =
-            Wait::new(&self.server.orphans, (self.connection.id, self.port()), &socket, slot, call);
+        let mut wait = Wait::new(
+            &self.server.orphans,
+            (self.connection.id, self.port),
+            &socket,
+            slot,
+            Arc::clone(&call),
+        );
         if spec.name == "xreadgroup" {
             wait.set_period(blocking::period_of(spec, &words.borrowed()));
         }
@@ -135,16 +142,25 @@ impl ClientConnection<'_> {
         let mut reader = None;
         let mut blocked_at = None;
         let start = time::now();
-        let outcome = wait.run(timeout, &mut || {
-            blocked_at.get_or_insert_with(time::now);
-            reader.get_or_insert_with(|| {
-                Reader::start(&socket, Arc::clone(&mailbox), account.charge(Part::Requests))
-            });
+        let outcome = wait.run(timeout, &mut |news, until| {
+            blocked_at.get_or_insert_with(time::recent);
+            if reader.is_none() {
+                select! {
+                    biased;
+                    _ = on(socket.new_input()) => {},
+                    notified(news) => return,
+                    at(until.unwrap_or(start)) if until.is_some() => return,
+                }
+                reader = Some(Reader::start(&socket, Arc::clone(&mailbox), account.charge(Part::Requests)));
+            }
+            request::sleep(news, until);
         });
         // As in Redis, the time that the client is blocked does not count.
         let took = blocked_at.unwrap_or_else(time::now).saturating_duration_since(start);
         self.connection.data.note_blocked(None, false);
-        self.buffer.extend_from_slice(&reader.map(Reader::finish).unwrap_or_default());
+        if let Some(reader) = reader {
+            self.buffer.extend_from_slice(&reader.finish());
+        }
         self.hold_pushes(self.session.tracking.is_some());
         let answer = match outcome {
             Ok(answer) => answer,
@@ -157,7 +173,10 @@ impl ClientConnection<'_> {
             Err(End::Moved) => Ok(Reply::Error(self.redirection(spec, words).ok_or(Disconnected)?.into())),
             Err(End::Stopping | End::Disconnected) => return Err(Disconnected),
         };
-        self.note_answer(&program, answer.as_ref().err());
+        match &answer {
+            Ok(_) => self.note_success(spec.writes()),
+            Err(error) => self.note_answer(&program(), Some(error)),
+        }
         if reply::is_refusal(&answer) {
             self.server.statistics.latencies.count_rejected(spec);
         } else {
@@ -197,7 +216,7 @@ impl ClientConnection<'_> {
             return;
         }
         let mut shards = BTreeSet::new();
-        if let Some(routes) = self.server.node.routes().filter(|_| self.port() == Port::Plain) {
+        if let Some(routes) = self.server.node.routes().filter(|_| self.port == Port::Plain) {
             for words in batch.iter() {
                 let writer = redis::find(&words).filter(|spec| spec.writes() && spec.check(&words).is_ok());
                 let Some(spec) = writer else { continue };

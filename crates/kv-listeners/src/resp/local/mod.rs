@@ -96,7 +96,6 @@ impl Replies {
 }
 
 /// The state of one connection that its requests can change.
-#[derive(Debug)]
 pub(super) struct Session {
     pub(super) version: Version,
     /// The connection ends after the replies to the requests so far.

@@ -10,6 +10,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_protocol::command::program::MAX_CALLS;
+use kv_protocol::command::queued::Queued;
+use kv_protocol::command::received::{Checked, Received};
+use kv_protocol::command::span::Span;
 use kv_protocol::command::{Call, Program, Watched, position};
 use kv_store::acl::Denied;
 use kv_store::redis::monitor::Line;
@@ -36,10 +39,11 @@ const NO_MONITOR: &str = "ERR MONITOR isn't allowed for DENY BLOCKING client";
 const MAX_MISSED: usize = 1024;
 
 /// The commands since MULTI.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Transaction {
-    queued: Vec<Kept>,
-    bytes: usize,
+    /// The row of each command, and the indices of its words in `kept`.
+    queued: Vec<(&'static Spec, Span)>,
+    kept: Kept,
     /// One of the commands was refused: EXEC executes none of them.
     has_failed: bool,
 }
@@ -122,8 +126,11 @@ impl Watching {
     }
 
     /// Returns the keys, or the error for an EXEC of the `queued` commands.
-    fn into_keys(self, queued: &[Kept]) -> Result<Vec<Watched>, &'static str> {
-        if self.has_failed || queued.iter().any(|kept| self.has_missed_key_of(kept.words())) {
+    fn into_keys<'a>(
+        self,
+        mut queued: impl Iterator<Item = Arguments<'a>>,
+    ) -> Result<Vec<Watched>, &'static str> {
+        if self.has_failed || queued.any(|words| self.has_missed_key_of(words)) {
             return Err("EXECABORT Transaction discarded because WATCH has failed.");
         }
         Ok(self
@@ -173,32 +180,37 @@ impl Session {
 
     /// The memory of the commands that wait for EXEC, and of the watched keys.
     pub(in crate::resp) fn transaction_bytes(&self) -> usize {
-        self.watched.bytes + self.transaction.as_ref().map_or(0, |it| it.bytes + size_of_val(&it.queued[..]))
+        self.watched.bytes
+            + self
+                .transaction
+                .as_ref()
+                .map_or(0, |it| it.kept.bytes() + it.queued.len() * size_of::<Received>())
     }
 
     /// Whether one of the commands that wait for EXEC has a row that `fits`.
     pub(in crate::resp) fn has_queued(&self, fits: impl Fn(&Spec) -> bool) -> bool {
-        self.transaction
-            .iter()
-            .flat_map(|it| &it.queued)
-            .filter_map(|kept| redis::find(&kept.words()))
-            .any(fits)
+        self.transaction.iter().flat_map(|it| &it.queued).any(|(spec, _)| fits(spec))
     }
 
     /// Keeps a command for EXEC. All of them together take at most `limit` bytes.
-    pub(in crate::resp) fn queue(&mut self, words: Arguments<'_>, limit: usize) -> Result<(), &'static str> {
+    pub(in crate::resp) fn queue(
+        &mut self,
+        spec: &'static Spec,
+        words: Arguments<'_>,
+        limit: usize,
+    ) -> Result<(), &'static str> {
         let transaction = self.transaction.as_mut().expect("only a transaction queues commands");
         if transaction.has_failed {
             // It will not be executed, so nothing is kept.
             return Ok(());
         }
-        let kept = words.keep();
-        transaction.bytes += kept.bytes();
-        if transaction.bytes > limit || transaction.queued.len() >= MAX_CALLS {
+        if transaction.kept.bytes_with(words) > limit.min(Kept::MAX_BYTES)
+            || transaction.queued.len() >= MAX_CALLS
+        {
             self.fail_transaction();
             return Err("ERR transaction exceeds the maximum allowed size");
         }
-        transaction.queued.push(kept);
+        transaction.queued.push((spec, transaction.kept.push(words)));
         Ok(())
     }
 
@@ -238,16 +250,17 @@ impl Session {
         if transaction.has_failed {
             return Err(DISCARDED);
         }
-        let watched = watched.into_keys(&transaction.queued)?;
+        let input = transaction.kept.into_input();
+        let watched =
+            watched.into_keys(transaction.queued.iter().map(|(_, span)| Arguments::of(&input, *span)))?;
         let is_monitored = server.monitors.are_there();
         let mut shown = Vec::new();
-        let mut calls = Vec::new();
+        let mut commands = Vec::with_capacity(transaction.queued.len());
         let mut parts = Vec::with_capacity(transaction.queued.len());
         let mut charge = account.charge(budget::Part::Replies);
         let mut bytes = 0;
-        for kept in &transaction.queued {
-            let words = kept.words();
-            let spec = redis::find(&words).expect("it was found before it was queued");
+        for (spec, span) in transaction.queued {
+            let words = Arguments::of(&input, span);
             let refusal = match (self.login.check(&words), spec.check_reserved(self.database, &words)) {
                 (Ok(()), Ok(())) if matches!(spec.run, Run::Local(Local::Monitor)) => {
                     Some(NO_MONITOR.to_owned())
@@ -262,7 +275,7 @@ impl Session {
             if let Some(error) = refusal {
                 let mut out = Output::new();
                 out.error(&error);
-                parts.push(Part::Here(out));
+                parts.push(Part::Here(Box::new(out)));
                 continue;
             }
             if let Run::Local(_) | Run::Plain(_) = spec.run {
@@ -275,10 +288,11 @@ impl Session {
                 );
                 self.is_in_exec = false;
                 bytes += out.len();
-                parts.push(Part::Here(out));
+                parts.push(Part::Here(Box::new(out)));
             } else {
                 self.note_reads(server, connection.id, spec, words);
-                calls.push(call(self.database, words));
+                let command = Checked::new(&input, span, self.database, spec.id, spec.request_flags());
+                commands.push(Received::new(input.clone(), command));
                 parts.push(Part::OfProgram(spec));
             }
             if is_monitored {
@@ -291,7 +305,7 @@ impl Session {
                 return Err(OVER_BUDGET);
             }
         }
-        let program = self.login.limit(Program::Transaction { watched, calls });
+        let program = self.login.limit(Program::Queued(Arc::new(Queued::new(watched, commands))));
         Ok(Taken { program, parts, shown, charge })
     }
 }

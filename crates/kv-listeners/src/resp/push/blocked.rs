@@ -1,6 +1,5 @@
 //! `Blocked`: the clients of this node that wait in a blocking command, by their request IDs.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -9,6 +8,7 @@ use fiber_runtime::sync::{Notify, Spin};
 use kv_node::group::Sockets;
 use kv_process::net::stream::Stream;
 use kv_protocol::command::random;
+use rustc_hash::FxHashMap;
 
 /// Why a client stops waiting without a reply. A later variant replaces an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +27,7 @@ pub(in crate::resp) enum End {
 }
 
 pub(in crate::resp) struct Blocked {
-    mailboxes: Spin<BTreeMap<u64, Arc<Mailbox>>>,
+    mailboxes: Spin<FxHashMap<u64, Arc<Mailbox>>>,
     pub(in crate::resp) sockets: Arc<Sockets>,
     /// It begins at random, so the request IDs of all nodes and all their starts differ.
     next: AtomicU64,
@@ -101,7 +101,10 @@ impl Blocked {
     }
 
     fn all(&self) -> Vec<Arc<Mailbox>> {
-        self.mailboxes.lock(|all| all.values().cloned().collect())
+        let mut all = Vec::from_iter(self.mailboxes.lock(|all| all.clone()));
+        // After a failover, the clients ask again in the order in which they came.
+        all.sort_unstable_by_key(|(request_id, _)| *request_id);
+        all.into_iter().map(|(_, mailbox)| mailbox).collect()
     }
 
     pub(in crate::resp) fn deliver(&self, request_id: u64, index: u64, reply: Bytes) {

@@ -13,7 +13,7 @@ use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_store::keyspace::apply_events::ApplyEvent;
 
 use super::blocked::Blocked;
-use super::queue::Burst;
+use super::burst::Burst;
 use super::registration::Registration;
 use super::subscriptions::Subscriptions;
 use super::tracking::TrackingTable;
@@ -116,7 +116,7 @@ impl Delivery {
         let mut burst = Burst::default();
         for (count, (index, event)) in apply_events.into_iter().enumerate() {
             if count % TURN_EVENTS == TURN_EVENTS - 1 {
-                burst = Burst::default();
+                std::mem::take(&mut burst).finish();
                 fiber_runtime::yield_now();
             }
             match event {
@@ -149,5 +149,6 @@ impl Delivery {
             }
         }
         self.tracking_table.invalidate(&changed);
+        burst.finish();
     }
 }

@@ -26,6 +26,7 @@
 //!    (`orphans.rs`).
 
 pub(super) mod blocked;
+pub(super) mod burst;
 pub(super) mod delivery;
 pub(super) mod orphans;
 pub(super) mod queue;

@@ -14,7 +14,7 @@ use kv_protocol::command::{Call, Reply};
 
 use super::blocked::{End, Mailbox};
 use super::registrar::Registrar;
-use super::request::BlockingRequest;
+use super::request::{BlockingRequest, Sleep};
 use crate::listener::Listener;
 use crate::resp::client::Client;
 use crate::resp::metrics::Metrics;
@@ -35,7 +35,7 @@ impl Wait {
         (connection, port): (u64, Port),
         socket: &Arc<Stream>,
         slot: Option<u16>,
-        call: Call,
+        call: Arc<Call>,
     ) -> Wait {
         let mailbox = Arc::new(Mailbox::new(socket));
         mailbox.mail.lock(|mail| mail.connection = Some(connection));
@@ -56,13 +56,12 @@ impl Wait {
     }
 
     /// Waits for the reply, through any number of failovers. A `timeout` of zero is for ever.
-    /// `idle` is called before it sleeps.
     ///
     /// # Errors
     /// It has ended without a reply.
-    pub(in crate::resp) fn run(&mut self, timeout: Duration, idle: &mut dyn FnMut()) -> Result<Answer, End> {
-        let until = (!timeout.is_zero()).then(|| time::now() + timeout);
-        let outcome = self.request().run(until, idle);
+    pub(in crate::resp) fn run(&mut self, timeout: Duration, sleep: &mut Sleep<'_>) -> Result<Answer, End> {
+        let until = (!timeout.is_zero()).then(|| time::recent() + timeout);
+        let outcome = self.request().run(until, sleep);
         self.mailbox.mail.lock(|mail| mail.connection = None);
         outcome
     }

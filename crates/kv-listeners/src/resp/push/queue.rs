@@ -63,22 +63,11 @@ impl Block {
     }
 }
 
-/// The push queues that have got messages. Their senders are woken when it is dropped: a sender on
-/// another worker would otherwise make a system call for each message.
-#[derive(Default)]
-pub(in crate::resp) struct Burst(Vec<Arc<PushQueue>>);
-
-impl Drop for Burst {
-    fn drop(&mut self) {
-        self.0.iter().for_each(|push_queue| push_queue.changed.notify_one());
-    }
-}
-
 /// What waits for one client.
 pub(in crate::resp) struct PushQueue {
     /// The number of the client's connection.
     pub(in crate::resp) connection: u64,
-    /// The fiber of the connection.
+    /// The fiber that owns the connection.
     fiber: Fiber,
     push_queues: Arc<PushQueues>,
     account: Account,
@@ -102,6 +91,8 @@ struct Waiting {
     full_since: Option<Instant>,
     /// Nothing is sent while the leader has yet to count new subscriptions.
     is_corked: bool,
+    /// The sender ends, because the connection moves to another worker.
+    is_moving: bool,
     /// The blocking commands whose replies are in `blocks`, each with the index of its block.
     waits: BTreeMap<usize, OnSent>,
     state: State,
@@ -213,17 +204,13 @@ impl PushQueue {
         self.add(bytes, Kind::Push, None);
     }
 
-    /// Adds a message, if it `is_wanted` at that moment. It is sent by the end of `burst`.
-    pub(in crate::resp) fn push_message(
-        self: &Arc<Self>,
-        block: &Block,
-        burst: &mut Burst,
-        is_wanted: impl FnOnce() -> bool,
-    ) {
-        let is_first = self.append(Cow::Borrowed(block), Kind::Push, None, is_wanted);
-        if is_first {
-            burst.0.push(Arc::clone(self));
-        }
+    /// Adds a message, if it `is_wanted` at that moment. Returns whether the sender must be woken.
+    pub(super) fn push_message(&self, block: &Block, is_wanted: impl FnOnce() -> bool) -> bool {
+        self.append(Cow::Borrowed(block), Kind::Push, None, is_wanted)
+    }
+
+    pub(super) fn wake_sender(&self) {
+        self.changed.notify_one();
     }
 
     fn add(&self, bytes: Vec<u8>, kind: Kind, on_sent: Option<OnSent>) {
@@ -315,10 +302,17 @@ impl PushQueue {
         }
     }
 
+    fn start_sender(self: &Arc<Self>, stream: &Stream) -> JoinHandle<()> {
+        let this = Arc::clone(self);
+        let stream = stream.share();
+        FiberBuilder::new().name("client-feed").spawn_local(move || this.send(&stream))
+    }
+
     /// Sends what is added until nothing follows, or until the client is too slow.
     fn send(&self, mut stream: &Stream) {
         loop {
             let (blocks, mut waits, state) = self.waiting.lock(|waiting| match waiting.state {
+                _ if waiting.is_moving => (VecDeque::new(), BTreeMap::new(), State::Complete),
                 State::Open if waiting.is_corked => Default::default(),
                 state => (std::mem::take(&mut waiting.blocks), std::mem::take(&mut waiting.waits), state),
             });
@@ -386,40 +380,62 @@ impl PushQueue {
 /// Dropping it ends the push queue.
 pub(in crate::resp) struct PushHandle {
     pub(in crate::resp) push_queue: Arc<PushQueue>,
-    /// `None` once [`PushHandle::finish`] waits for its end.
+    /// `None` during a move, and once [`PushHandle::finish`] waits for its end.
     sender: Option<JoinHandle<()>>,
     sending: Fiber,
     monitors: Arc<Monitors>,
 }
 
 impl PushHandle {
-    /// Called on the fiber of the connection.
+    /// Called on the fiber that serves the connection, which `owner` may have lent it.
     pub(in crate::resp) fn begin(
         push_queues: &Arc<PushQueues>,
         monitors: &Arc<Monitors>,
         account: &Account,
         stream: &Stream,
         connection: u64,
+        owner: Fiber,
     ) -> PushHandle {
         let charges = Some((account.charge(Part::Backlogs), account.stake()));
         let push_queue = Arc::new(PushQueue {
             connection,
-            fiber: fiber_runtime::current(),
+            fiber: owner,
             push_queues: Arc::clone(push_queues),
             account: account.clone(),
             waiting: Spin::new(Waiting { charges, ..Waiting::default() }),
             changed: Notify::new(),
         });
         push_queues.all.lock(|all| all.insert(connection, Arc::clone(&push_queue)));
-        let own = Arc::clone(&push_queue);
-        let stream = stream.share();
-        let sender = FiberBuilder::new().name("client-feed").spawn_local(move || own.send(&stream));
+        let sender = push_queue.start_sender(stream);
         PushHandle {
             push_queue,
             monitors: Arc::clone(monitors),
             sending: sender.fiber().clone(),
             sender: Some(sender),
         }
+    }
+
+    /// Ends the sender before a move to another worker. False if it still has something to send.
+    pub(in crate::resp) fn pause(&mut self) -> bool {
+        // The sender has yet to write the last replies.
+        fiber_runtime::yield_last();
+        let is_moving = self.push_queue.waiting.lock(|waiting| {
+            waiting.is_moving = waiting.bytes == 0 && waiting.state == State::Open;
+            waiting.is_moving
+        });
+        if is_moving {
+            self.push_queue.wake_sender();
+            drop(self.sender.take().map(JoinHandle::join));
+        }
+        is_moving
+    }
+
+    /// Starts a sender on this worker, after [`PushHandle::pause`].
+    pub(in crate::resp) fn resume(&mut self, stream: &Stream) {
+        tracing::debug!(target: "kvserver::resp::push::queue", "a push queue has moved");
+        assert!(self.sender.is_none(), "a push queue has one sender");
+        self.push_queue.waiting.lock(|waiting| waiting.is_moving = false);
+        self.sending = self.sender.insert(self.push_queue.start_sender(stream)).fiber().clone();
     }
 
     /// From now on, the client is shown all commands. No reply leaves before that: the sender runs

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use fiber_runtime::sync::{Mutex, Notify, Semaphore, Spin};
 use kv_process::background::{Failures, Job};
 use kv_protocol::command::{Error, Refusal};
+use kv_protocol::decimal;
 use kv_protocol::slots::ShardId;
 use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
 
@@ -175,6 +176,15 @@ impl Registration {
 
 pub(in crate::resp) fn number(number: u64) -> Bytes {
     number.cast_signed().to_string().into()
+}
+
+/// As [`number`] for each, with one allocation.
+pub(in crate::resp) fn number_words<const N: usize>(numbers: [u64; N]) -> [Bytes; N] {
+    let mut all = BytesMut::with_capacity(20 * N);
+    numbers.map(|number| {
+        all.extend_from_slice(decimal::digits(number.cast_signed(), &mut [0; 20]));
+        all.split().freeze()
+    })
 }
 
 pub(in crate::resp) fn late() -> Error {

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use fiber_runtime::sync::Notify;
 use fiber_runtime::time;
 use kv_node::shards::Port;
 use kv_protocol::command::{Call, Error, Program, Refusal, Reply};
@@ -21,7 +22,7 @@ use kv_store::redis::{Needs, borrow, give_back};
 
 use super::blocked::{End, Mailbox};
 use super::registrar::{Registrar, unexpected};
-use super::registration::{Grant, Registration, number};
+use super::registration::{Grant, Registration, number_words};
 use crate::resp::reply::Answer;
 
 /// The first and the longest pause after a request that has found a frozen slot, or no leader.
@@ -30,6 +31,17 @@ const MAX_PAUSE: Duration = Duration::from_millis(64);
 
 /// Pause between two attempts to give something back to a leader whose disk is full.
 const FULL_PAUSE: Duration = Duration::from_millis(500);
+
+/// Does what [`sleep`] does. A connection also watches its socket meanwhile.
+pub(in crate::resp) type Sleep<'a> = dyn FnMut(&Notify, Option<Instant>) + 'a;
+
+/// Waits for `news`, at most `until`.
+pub(in crate::resp) fn sleep(news: &Notify, until: Option<Instant>) {
+    match until {
+        Some(until) => drop(news.wait_until(until)),
+        None => news.wait(),
+    }
+}
 
 /// What the leader knows of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +74,9 @@ pub(in crate::resp) struct BlockingRequest {
     /// The registration in the shard of the request's keys.
     registration: Arc<Registration>,
     number: u64,
-    call: Call,
+    call: Arc<Call>,
+    /// Whether the command may change a key.
+    writes: bool,
     purpose: Purpose,
     state: State,
     /// Its place in the order of all clients, while it counts as blocked.
@@ -92,7 +106,7 @@ impl BlockingRequest {
         mailbox: Arc<Mailbox>,
         port: Port,
         slot: Option<u16>,
-        call: Call,
+        call: Arc<Call>,
     ) -> BlockingRequest {
         let registration =
             registrar.registration_in(slot.and_then(|slot| registrar.node.routes()?.owner(slot)));
@@ -105,6 +119,7 @@ impl BlockingRequest {
             port,
             slot,
             registration,
+            writes: Needs::of(&call.words).writes,
             call,
             purpose: Purpose::Wait,
             state: State::Free,
@@ -121,10 +136,6 @@ impl BlockingRequest {
         self.state == State::Free && self.taken.is_none()
     }
 
-    fn writes(&self) -> bool {
-        Needs::of(&self.call.words).writes
-    }
-
     /// For logs.
     pub(in crate::resp) fn first_key(&self) -> Option<String> {
         let (key, _) = blocking::needs(&borrow(&self.call.words))?.into_keys().next()?;
@@ -138,7 +149,7 @@ impl BlockingRequest {
     pub(in crate::resp) fn run(
         &mut self,
         until: Option<Instant>,
-        idle: &mut dyn FnMut(),
+        sleep: &mut Sleep<'_>,
     ) -> Result<Answer, End> {
         if self.purpose == Purpose::Wait
             && self.registration.shard.is_none()
@@ -156,8 +167,9 @@ impl BlockingRequest {
             if self.registrar.stop.has_begun() {
                 return Err(End::Disconnected);
             }
-            let end = self.end(until);
-            let mut deadline = time::now() + self.registrar.timeouts.request();
+            let now = time::now();
+            let end = self.end(until.is_some_and(|until| now >= until));
+            let mut deadline = now + self.registrar.timeouts.request();
             match end {
                 None => {}
                 Some(End::Disconnected) => return Err(End::Disconnected),
@@ -173,7 +185,7 @@ impl BlockingRequest {
                 }
             }
             let wake_at = if end.is_some() { Some(deadline) } else { until };
-            match self.step(end, deadline, wake_at, idle) {
+            match self.step(end, deadline, wake_at, sleep) {
                 Ok(Some(reply)) => return Ok(Ok(reply)),
                 Ok(None) => {}
                 Err(error) => {
@@ -183,8 +195,7 @@ impl BlockingRequest {
                     if let Error::NotExecuted { .. } = error {
                         refusal = error;
                     }
-                    idle();
-                    time::sleep(pause);
+                    sleep(&Notify::new(), Some(time::now() + pause));
                     pause = (pause * 2).min(MAX_PAUSE);
                 }
             }
@@ -195,7 +206,7 @@ impl BlockingRequest {
     pub(in crate::resp) fn abandon(&mut self) {
         self.purpose = Purpose::Cancel;
         // No client waits for the outcome, and `taken` has what matters of it.
-        let _ = self.run(None, &mut || {});
+        let _ = self.run(None, &mut sleep);
     }
 
     /// Gives back what it has taken, in the shard that has its slot by now.
@@ -205,7 +216,7 @@ impl BlockingRequest {
         self.turn_to(self.registration.shard);
         loop {
             let stopped = Err(Error::refused(Refusal::Stopping));
-            let answer = match self.run(None, &mut || {}).unwrap_or(stopped) {
+            let answer = match self.run(None, &mut sleep).unwrap_or(stopped) {
                 Ok(Reply::Error(error)) if error.starts_with("ERR unknown command") => self.push_back(reply),
                 answer => answer,
             };
@@ -228,13 +239,12 @@ impl BlockingRequest {
         self.registrar.node.run_one(push, deadline)
     }
 
-    fn end(&self, until: Option<Instant>) -> Option<End> {
+    fn end(&self, has_timed_out: bool) -> Option<End> {
         match self.purpose {
-            Purpose::Wait if self.writes() && self.registrar.blocked.sockets.has_left(self.number) => {
+            Purpose::Wait if self.may_take_next() && self.registrar.blocked.sockets.has_left(self.number) => {
                 Some(End::Disconnected)
             }
             Purpose::Wait => {
-                let has_timed_out = until.is_some_and(|until| time::now() >= until);
                 self.mailbox.mail.lock(|mail| mail.end).or(has_timed_out.then_some(End::Timeout))
             }
             Purpose::Cancel => Some(End::Error),
@@ -242,9 +252,16 @@ impl BlockingRequest {
         }
     }
 
+    /// Whether the next step may ask the leader for an element.
+    fn may_take_next(&self) -> bool {
+        let is_blocked =
+            matches!(self.state, State::Blocked(grant, _) if self.registration.grant() == Some(grant));
+        self.writes && (self.must_ask || !is_blocked)
+    }
+
     /// Whether only the leader can say how it ends.
     fn needs_outcome(&self) -> bool {
-        let may_have_taken = self.state != State::Free && self.is_accepted && self.writes();
+        let may_have_taken = self.state != State::Free && self.is_accepted && self.writes;
         may_have_taken || self.purpose == Purpose::Cancel
     }
 
@@ -272,7 +289,7 @@ impl BlockingRequest {
         assert!(self.taken.is_none(), "ticket {} is served twice", self.number);
         self.state = State::Free;
         self.set_since(None);
-        if self.writes() {
+        if self.writes {
             if grant.keeps_replies {
                 self.registration.confirm(self.number);
             }
@@ -299,7 +316,7 @@ impl BlockingRequest {
         end: Option<End>,
         deadline: Instant,
         wake_at: Option<Instant>,
-        idle: &mut dyn FnMut(),
+        sleep: &mut Sleep<'_>,
     ) -> Result<Option<Reply>, Error> {
         let Some(grant) = self.registration.grant() else {
             // That may take long, so the caller looks at the client again.
@@ -316,14 +333,10 @@ impl BlockingRequest {
         if end.is_some() && self.state != State::Served(grant) {
             return self.cancel(grant, deadline);
         }
-        idle();
         // A leader that keeps no replies would take a second request for another client.
         let period = self.period.filter(|_| end.is_none() && grant.keeps_replies);
         let ask_at = period.map(|period| time::now() + period);
-        match wake_at.into_iter().chain(ask_at).min() {
-            Some(wake_at) => drop(self.mailbox.news.wait_until(wake_at)),
-            None => self.mailbox.news.wait(),
-        }
+        sleep(&self.mailbox.news, wake_at.into_iter().chain(ask_at).min());
         self.must_ask |= ask_at.is_some_and(|ask_at| time::now() >= ask_at);
         Ok(None)
     }
@@ -332,11 +345,12 @@ impl BlockingRequest {
     fn ask(&mut self, grant: Grant, deadline: Instant) -> Result<Option<Reply>, Error> {
         self.mailbox.mail.lock(|mail| mail.has_gap = false);
         self.state = State::InDoubt(grant);
+        let [id, request_id, since] = number_words([grant.id, self.number, self.since.unwrap_or(0)]);
         let (name, argument) = match &self.purpose {
             Purpose::GiveBack(reply) => (GIVE_BACK, reply.clone()),
-            _ => (AWAIT, number(self.since.unwrap_or(0))),
+            _ => (AWAIT, since),
         };
-        let start = [name.into(), number(grant.id), number(self.number), argument];
+        let start = [name.into(), id, request_id, argument];
         let words = start.into_iter().chain(self.call.words.iter().cloned()).collect();
         let answer = self.registrar.ask_under(
             &self.registration,
@@ -367,7 +381,8 @@ impl BlockingRequest {
                 // A leader of 0.3.0 sends no index.
                 let index = if let [Reply::Integer(index)] = parts[..] { index as u64 } else { 0 };
                 let word = |word| if let Reply::Bulk(word) = word { Some(word) } else { None };
-                self.call.words = words.into_iter().filter_map(word).collect();
+                let words = words.into_iter().filter_map(word).collect();
+                self.call = Arc::new(Call { database: self.call.database, words });
                 self.state = State::Blocked(grant, index);
                 self.set_since(Some(since as u64));
                 self.must_ask = false;
@@ -382,7 +397,7 @@ impl BlockingRequest {
     fn cancel(&mut self, grant: Grant, deadline: Instant) -> Result<Option<Reply>, Error> {
         self.state = State::InDoubt(grant);
         self.must_ask = false;
-        let call = blocking::presence("cancel", [grant.id, self.number].map(number));
+        let call = blocking::presence("cancel", number_words([grant.id, self.number]));
         match self.registrar.ask_under(&self.registration, grant, call, deadline) {
             Ok(Reply::Array(mut kept)) => return Ok(kept.pop().map(|reply| self.finish(grant, reply))),
             Ok(Reply::Integer(0)) if !grant.keeps_replies && self.is_accepted => {
@@ -406,7 +421,7 @@ impl BlockingRequest {
         }
         self.state = State::Free;
         self.must_ask = true;
-        if has_gap && self.writes() { Err(unknown("this node has fallen behind the log")) } else { Ok(()) }
+        if has_gap && self.writes { Err(unknown("this node has fallen behind the log")) } else { Ok(()) }
     }
 
     /// Chooses the shard for the next request.
@@ -425,7 +440,7 @@ impl BlockingRequest {
                     return Ok(());
                 };
                 if shard <= routes.map.last_id && !routes.map.shards.contains_key(&shard) {
-                    if self.state != State::Free && self.writes() {
+                    if self.state != State::Free && self.writes {
                         return Err(unknown("its shard has left the cluster"));
                     }
                     self.state = State::Free;

@@ -11,7 +11,8 @@ use kv_protocol::command::glob::Matcher;
 use kv_protocol::slots::ShardId;
 use kv_store::keyspace::interest::Interest;
 
-use super::queue::{Burst, PushQueue};
+use super::burst::Burst;
+use super::queue::PushQueue;
 use super::registration::number;
 use crate::resp::encode::{Output, Version};
 use crate::resp::ports::PortKind;
@@ -231,7 +232,7 @@ impl Subscriptions {
                 parts.iter().for_each(|part| out.bulk(part));
                 push_queue.message(out.take())
             });
-            push_queue.push_message(bytes, burst, || !has_ended.load(Ordering::Relaxed));
+            burst.push(push_queue, bytes, || !has_ended.load(Ordering::Relaxed));
         }
     }
 

@@ -182,7 +182,7 @@ impl BlockedClients {
         let needs = blocking::needs(&redis::borrow(&pinned)).ok_or(redis::SYNTAX)?;
         let queues: Vec<_> = needs
             .into_iter()
-            .map(|((key, wanted), after)| (QueueName { database, key, wanted }, after))
+            .map(|((key, wanted), after)| (QueueName::new(database, key, wanted), after))
             .collect();
         assert!(
             self.registrations.has(registration),

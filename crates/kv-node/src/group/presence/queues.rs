@@ -9,18 +9,22 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use kv_protocol::command::Call;
+use kv_protocol::command::{Call, position};
 use kv_protocol::slots::slot;
 use kv_store::keyspace::WriteBatch;
+use kv_store::keyspace::key::HashedKey;
 use kv_store::keyspace::reserved::OWNERSHIP;
 use kv_store::redis::blocking::{Supply, Wanted};
 use kv_values::value::stream::Id;
+use rustc_hash::FxHashMap;
 
 /// When a client began to wait by the clock of the cluster, and a number. Earlier ones come first.
 pub(super) type Turn = (u64, u64);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct QueueName {
+    /// The hash of the key. It comes first, so a search needs only that.
+    hash: u64,
     pub(super) database: u8,
     pub(super) key: Bytes,
     pub(super) wanted: Wanted,
@@ -55,7 +59,7 @@ pub(super) enum State {
 /// - An empty queue is ready. [`Queues::finish_ready`] removes it.
 #[derive(Default)]
 pub(super) struct Queues {
-    waiters: BTreeMap<u64, Waiter>,
+    waiters: FxHashMap<u64, Box<Waiter>>,
     queues: BTreeMap<QueueName, Queue>,
     /// The queues in which a client may have to be served, each once.
     ready: VecDeque<QueueName>,
@@ -76,8 +80,22 @@ pub(super) struct Queue {
 }
 
 impl QueueName {
+    pub(super) fn new(database: u8, key: Bytes, wanted: Wanted) -> QueueName {
+        QueueName { hash: position::hash(&key), database, key, wanted }
+    }
+
+    /// Returns a name that is not after any name with this hash.
+    fn first_with(hash: u64) -> QueueName {
+        QueueName { hash, database: 0, key: Bytes::new(), wanted: Wanted::Element }
+    }
+
+    fn is_of(&self, database: u8, key: &[u8]) -> bool {
+        self.database == database && self.key == key
+    }
+
     pub(super) fn supply(&self, write_batch: &WriteBatch<'_>, after: Id) -> Supply {
-        self.wanted.supply(write_batch.get_from(self.database, &self.key).as_ref(), after)
+        let key = HashedKey { bytes: &self.key, hash: self.hash };
+        self.wanted.supply(write_batch.item(self.database, key).as_ref(), after)
     }
 
     /// Whether the slot of its key is frozen, or in another shard.
@@ -121,13 +139,18 @@ impl Queues {
         queue
     }
 
+    /// Adds a waiter. If it is asleep, its lists and sorted sets must have no element for it.
     pub(super) fn insert(&mut self, request_id: u64, waiter: Waiter) {
         if let Some(name) = waiter.state.offer() {
             let other = self.change(name).offers.insert(waiter.turn, request_id);
             assert_eq!(other, None, "turn {:?} has another offer", waiter.turn);
         } else {
             for (name, after) in &waiter.queues {
-                let other = self.change(name).asleep.insert((*after, waiter.turn), request_id);
+                let queue = match self.queues.get_mut(name) {
+                    Some(queue) if name.wanted < Wanted::Entries && queue.offers.is_empty() => queue,
+                    _ => self.change(name),
+                };
+                let other = queue.asleep.insert((*after, waiter.turn), request_id);
                 assert_eq!(other, None, "turn {:?} has another waiter", waiter.turn);
             }
         }
@@ -135,7 +158,7 @@ impl Queues {
             let is_new = self.offers.insert((tick, request_id));
             assert!(is_new, "request {request_id} has two offers of tick {tick}");
         }
-        let former = self.waiters.insert(request_id, waiter);
+        let former = self.waiters.insert(request_id, Box::new(waiter));
         assert!(former.is_none(), "ticket {request_id} waits twice");
     }
 
@@ -146,7 +169,11 @@ impl Queues {
             assert_eq!(removed, Some(request_id), "turn {:?} has another offer", waiter.turn);
         } else {
             for (name, after) in &waiter.queues {
-                let removed = self.change(name).asleep.remove(&(*after, waiter.turn));
+                let queue = self.queues.get_mut(name).expect("a waiter has its queues");
+                let removed = queue.asleep.remove(&(*after, waiter.turn));
+                if queue.asleep.is_empty() {
+                    queue.make_ready(name, &mut self.ready);
+                }
                 assert_eq!(removed, Some(request_id), "turn {:?} has another waiter", waiter.turn);
             }
         }
@@ -154,7 +181,7 @@ impl Queues {
             let was_listed = self.offers.remove(&(tick, request_id));
             assert!(was_listed, "request {request_id} has no offer of tick {tick}");
         }
-        Some(waiter)
+        Some(*waiter)
     }
 
     pub(super) fn set_state(&mut self, request_id: u64, state: State) {
@@ -180,10 +207,10 @@ impl Queues {
         for database in write_batch.emptied() {
             changed.extend(self.queues.iter().filter(|(name, _)| name.database == database));
         }
-        for (database, key) in write_batch.changes().map(|it| (it.database(), it.key())) {
-            let first = QueueName { database, key: Bytes::copy_from_slice(key), wanted: Wanted::Element };
-            let later = self.queues.range(first..);
-            changed.extend(later.take_while(|(name, _)| name.database == database && name.key == key));
+        for change in write_batch.changes() {
+            let later = self.queues.range(QueueName::first_with(change.hash())..);
+            let similar = later.take_while(|(name, _)| name.hash == change.hash());
+            changed.extend(similar.filter(|(name, _)| name.is_of(change.database(), change.key())));
         }
         changed.retain(|(_, queue)| !queue.offers.is_empty());
         changed
@@ -208,19 +235,16 @@ impl Queues {
         for database in write_batch.emptied() {
             self.note_all(|name| name.database == database);
         }
-        for (database, key) in write_batch.changes().map(|it| (it.database(), it.key())) {
-            if key == OWNERSHIP {
+        for change in write_batch.changes() {
+            if change.key() == OWNERSHIP {
                 self.note_all(|name| name.has_moved(write_batch));
             }
-            let first = QueueName { database, key: Bytes::copy_from_slice(key), wanted: Wanted::Element };
-            for (name, queue) in self.queues.range_mut(first..) {
-                if name.database != database
-                    || name.key != key
-                    || (only_consumes && name.wanted >= Wanted::Entries)
-                {
-                    break;
+            let later = self.queues.range_mut(QueueName::first_with(change.hash())..);
+            for (name, queue) in later.take_while(|(name, _)| name.hash == change.hash()) {
+                let has_news = !only_consumes || name.wanted < Wanted::Entries;
+                if has_news && name.is_of(change.database(), change.key()) {
+                    queue.make_ready(name, &mut self.ready);
                 }
-                queue.make_ready(name, &mut self.ready);
             }
         }
     }
@@ -252,7 +276,9 @@ impl Queues {
         let queue = self.queues.get_mut(&name).expect("a ready queue exists");
         assert!(queue.is_ready, "{name:?} is listed as ready, and is not");
         queue.is_ready = false;
-        self.deadlines.remove(&(queue.deadline, name.clone()));
+        if queue.deadline != 0 {
+            self.deadlines.remove(&(queue.deadline, name.clone()));
+        }
         if queue.asleep.is_empty() && queue.offers.is_empty() {
             self.queues.remove(&name);
         } else if let Wanted::Group(_) = name.wanted {

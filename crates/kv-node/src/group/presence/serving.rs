@@ -111,7 +111,6 @@ impl BlockedClients {
                 self.queues.finish_ready(write_batch);
                 continue;
             };
-            let queue = name.clone();
             let tick = self.registrations.now();
             match step {
                 Step::Take if write_batch.effect_bytes() > 0 => return,
@@ -119,10 +118,13 @@ impl BlockedClients {
                 Step::Take => return self.take(write_batch, request_id, fits),
                 Step::Read(readers) => self.read(write_batch, request_id, readers),
                 Step::Offer => {
+                    let queue = name.clone();
                     self.notify(write_batch, request_id, Bytes::new());
                     self.queues.set_state(request_id, State::Offered { queue, tick });
                 }
-                Step::Claim => self.queues.set_state(request_id, State::Claimed { queue, tick }),
+                Step::Claim => {
+                    self.queues.set_state(request_id, State::Claimed { queue: name.clone(), tick })
+                }
                 Step::Dismiss => self.dismiss(write_batch, request_id),
             }
         }

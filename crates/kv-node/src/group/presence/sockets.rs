@@ -3,14 +3,14 @@
 //! The leader serves these clients without an offer. So it looks at the socket itself: a push may
 //! reach the executor before the fiber of a connection has noticed its end.
 
-use std::collections::BTreeMap;
 use std::sync::Weak;
 
 use fiber_runtime::sync::Spin;
 use kv_process::net::stream::Stream;
+use rustc_hash::FxHashMap;
 
 #[derive(Default)]
-pub struct Sockets(Spin<BTreeMap<u64, Weak<Stream>>>);
+pub struct Sockets(Spin<FxHashMap<u64, Weak<Stream>>>);
 
 impl Sockets {
     #[inline]

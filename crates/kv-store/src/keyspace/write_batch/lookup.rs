@@ -5,7 +5,6 @@ use std::cell::Cell;
 use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::DATABASES;
-use kv_protocol::command::received::Checked;
 use kv_protocol::command::{Program, position};
 use kv_values::value::parse_integer;
 
@@ -57,7 +56,7 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Whether the reply to the command that runs goes straight to a connection of this node, and
-    /// not to a script, a transaction or another node.
+    /// not to a script or another node.
     pub(crate) fn answers_connection(&self) -> bool {
         self.first_key.is_received
     }
@@ -93,7 +92,8 @@ impl<'a> WriteBatch<'a> {
         self.item(database, self.hashed(key))
     }
 
-    pub(crate) fn item(&self, database: u8, key: HashedKey<'_>) -> Option<Item> {
+    /// What a key whose hash is known holds in `database`.
+    pub fn item(&self, database: u8, key: HashedKey<'_>) -> Option<Item> {
         match self.source(database, key) {
             Source::Change(change) if self.is_own(change) => change.item(),
             source => self.read(source, database, key).map(|(_, item)| item),
@@ -263,7 +263,8 @@ impl<'a> WriteBatch<'a> {
 
     /// The databases that this entry empties.
     pub fn emptied(&self) -> impl Iterator<Item = u8> {
-        (0..DATABASES).filter(|database| self.empties(*database))
+        let end = if self.pending().is_some_and(Pending::entry_empties_any) { DATABASES } else { 0 };
+        (0..end).filter(|database| self.empties(*database))
     }
 
     pub(super) fn empties(&self, database: u8) -> bool {
@@ -303,24 +304,14 @@ impl<'a> WriteBatch<'a> {
 
     /// Loads the keys that programs are likely to read into the cache.
     pub fn prefetch(&self, programs: &[Program]) {
-        if let Some(Program::Received(_)) = programs.first() {
-            let checked = programs
-                .iter()
-                .filter_map(|it| if let Program::Received(it) = it { Some(&**it) } else { None });
-            return self.prefetch_checked(checked);
+        // Most commands use one database, and their first argument is their key.
+        if let Some(first) = programs.iter().find_map(|it| it.received()?.first()) {
+            let hashes =
+                programs.iter().filter_map(Program::received).flatten().filter_map(|it| it.key_hash());
+            return self.contents.database(first.database()).prefetch_hashes(hashes);
         }
         let calls = programs.iter().flat_map(Program::calls);
         let database = calls.clone().next().map_or(0, |call| call.database);
         self.contents.database(database).prefetch(calls.filter_map(|call| call.words.get(1)));
-    }
-
-    /// Loads the keys that commands are likely to read into the cache. Most use one database, and
-    /// their first argument is their key.
-    #[inline]
-    fn prefetch_checked<'c>(&self, commands: impl Iterator<Item = &'c Checked> + Clone) {
-        let mut first = commands.clone();
-        if let [Some(first), Some(_)] = [first.next(), first.next()] {
-            self.contents.database(first.database()).prefetch_hashes(commands.filter_map(Checked::key_hash));
-        }
     }
 }

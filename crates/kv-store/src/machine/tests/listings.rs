@@ -2,28 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use kv_protocol::command::received::{Checked, Input, Received, SharedInput};
-use kv_protocol::command::span::Span;
 use kv_protocol::command::{Program, Reply};
 
+use super::Driver;
 use super::effects::read;
 use super::programs::{START, single};
+use super::received::received;
 use super::work::{commit, each};
-use super::{Driver, bytes};
-use crate::redis;
-
-/// The command as a connection passes it on.
-fn received(line: &str) -> Program {
-    let words = Vec::from_iter(line.split(' ').map(str::as_bytes));
-    let span = |word: &&[u8]| {
-        let start = word.as_ptr().addr() - line.as_ptr().addr();
-        Span::from(start..start + word.len())
-    };
-    let input = SharedInput::new(Input { bytes: bytes(line), spans: words.iter().map(span).collect() });
-    let spec = redis::find(&&words[..]).unwrap();
-    let checked = Checked::new(&input, Span::from(0..words.len()), 0, spec.id, spec.request_flags());
-    Program::Received(Received::new(&input, checked))
-}
 
 #[test]
 fn a_connection_gets_as_resp_what_others_get_as_objects_unless_it_is_long() {
@@ -41,7 +26,7 @@ fn a_connection_gets_as_resp_what_others_get_as_objects_unless_it_is_long() {
         let lines = "HGETALL h,HKEYS h,HVALS h,LRANGE l 0 -1,SMEMBERS s,SINTER s s,SUNION s none,ZRANGE z 0 -1,\
             ZREVRANGE z 0 -1 WITHSCORES,ZRANGEBYSCORE z -inf +inf WITHSCORES";
         for line in lines.split(',') {
-            let reply = read(&view, &received(line), START).unwrap();
+            let reply = read(&view, &Program::Received(received(line)), START).unwrap();
             assert_eq!(matches!(reply, Reply::Strings(..)), is_written, "{line} of {length}");
             let objects =
                 if let Reply::Strings(shape, own) = reply { Reply::objects(shape, &own) } else { reply };

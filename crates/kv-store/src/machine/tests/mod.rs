@@ -42,6 +42,7 @@ mod programs;
 
 mod readers;
 
+mod received;
 mod redis_8;
 
 mod released;

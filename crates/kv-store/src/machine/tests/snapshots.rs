@@ -1,7 +1,7 @@
 //! A snapshot holds one moment, and a damaged one changes nothing.
 
 use fiber_runtime::sim::SplitMix64;
-use kv_protocol::command::{Program, Write};
+use kv_protocol::command::{Call, Program, Write};
 use moon_testkit::effort::few_or_all;
 use raft_core::replica::StateMachine;
 
@@ -9,6 +9,7 @@ use super::super::{KvMachine, SnapshotError};
 use super::programs::{START, call};
 use super::{Driver, bytes};
 use crate::keyspace::Summary;
+use crate::keyspace::reserved::{self, RESERVED_DATABASE};
 
 fn filled() -> Driver {
     let mut driver = Driver::new();
@@ -279,4 +280,15 @@ fn first_keys(file: &[u8]) -> std::ops::Range<usize> {
 
 fn block_end(file: &[u8], start: usize) -> usize {
     start + 8 + u32::from_le_bytes(file[start..start + 4].try_into().unwrap()) as usize
+}
+
+#[test]
+fn a_stored_setting_is_found_after_its_entry_and_after_a_restore() {
+    let setting = |driver: &Driver| driver.machine.store().view().setting("limit");
+    let mut driver = filled();
+    for (kind, expected) in [(reserved::SCRIPT, None), (reserved::SETTING, Some(7))] {
+        let words = vec![bytes("SET"), reserved::key(kind, b"limit"), bytes("7")];
+        driver.run(START, &[Program::Single(Call { database: RESERVED_DATABASE, words })]);
+        assert_eq!([&driver, &Driver::restored(&driver.snapshot())].map(setting), [expected; 2], "{kind}");
+    }
 }

@@ -11,7 +11,7 @@ use kv_protocol::command::events::Message;
 use crate::api::Cluster;
 use crate::resp::hold::{BEGIN_TIME, HOLD};
 use crate::resp::local::layout::Endpoint;
-use crate::resp::push::queue::Burst;
+use crate::resp::push::burst::Burst;
 use crate::resp::push::subscriptions::OF_SENTINEL;
 use crate::resp::state::ServerState;
 

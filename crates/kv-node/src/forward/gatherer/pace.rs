@@ -1,0 +1,122 @@
+//! `Pace`: decides how long a small job of writes waits for more clients.
+//!
+//! Each job costs an fsync and a round of Raft, which take the CPU time of about ten commands. A
+//! job waits in two cases:
+//!
+//! - The job before it is in flight. Its entries would wait for the same fsync anyway.
+//! - That job has just returned. Clients that send their next write at once would otherwise split
+//!   into two groups, which take turns at the disk.
+//!
+//! The second wait is a guess. If the clients do not come back in time, the next jobs do without
+//! it. So independent clients seldom pay for it, and a lone client never does.
+
+use std::time::{Duration, Instant};
+
+/// The longest time for which a job waits.
+pub(super) const MAX_WAIT: Duration = Duration::from_millis(1);
+
+/// No job waits for more clients to come back. Two groups of this size keep the CPU and the disk
+/// busy at the same time.
+const MAX_EXPECTED: usize = 24;
+
+/// After a wrong guess, one job does not guess. Each further one doubles that, up to this number.
+const MAX_PAUSED_JOBS: u32 = 64;
+
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    /// The jobs that were sent and have not returned.
+    in_flight: usize,
+    /// The members that the next job is likely to have, and by when.
+    expected: Option<(usize, Instant)>,
+    /// The jobs that will not guess, and their number after the last wrong guess.
+    paused_jobs: u32,
+    last_pause: u32,
+}
+
+impl Pace {
+    /// Whether a batch that comes at `now` has no reason to wait.
+    pub(super) fn is_idle(&self, now: Instant) -> bool {
+        self.in_flight == 0 && self.awaits_until(1).is_none_or(|until| now >= until)
+    }
+
+    pub(super) fn has_flight(&self) -> bool {
+        self.in_flight > 0
+    }
+
+    /// Whether a job with `members` has all clients that are expected.
+    pub(super) fn is_complete(&self, members: usize) -> bool {
+        self.expected.is_some_and(|(expected, _)| members >= expected)
+    }
+
+    /// Returns until when a job with `members` waits for clients that come back.
+    pub(super) fn awaits_until(&self, members: usize) -> Option<Instant> {
+        self.expected.filter(|(expected, _)| members < *expected).map(|(_, until)| until)
+    }
+
+    /// Notes that a job with `members` is sent.
+    pub(super) fn note_sent(&mut self, members: usize) {
+        self.in_flight += 1;
+        match self.expected.take() {
+            Some((expected, _)) if members < expected => {
+                self.last_pause = (2 * self.last_pause).clamp(1, MAX_PAUSED_JOBS);
+                self.paused_jobs = self.last_pause;
+            }
+            Some(_) => self.last_pause /= 2,
+            None => self.paused_jobs = self.paused_jobs.saturating_sub(1),
+        }
+    }
+
+    /// Notes that a job has returned.
+    pub(super) fn note_return(&mut self) {
+        self.in_flight -= 1;
+    }
+
+    /// Expects `clients` in the next job, after a job that was in flight from `sent` until `now`.
+    /// They are waited for no longer than another job would take.
+    pub(super) fn expect(&mut self, clients: usize, sent: Instant, now: Instant) {
+        let guesses = clients > 1 && self.in_flight == 0 && self.paused_jobs == 0;
+        self.expected = guesses.then(|| (clients.min(MAX_EXPECTED), now + (now - sent).min(MAX_WAIT)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FLIGHT: Duration = Duration::from_micros(200);
+
+    /// Sends a job that returns at `now`. Returns whether the next client has to wait.
+    fn round(pace: &mut Pace, members: usize, expected: usize, now: Instant) -> bool {
+        pace.note_sent(members);
+        assert!(pace.has_flight() && !pace.is_idle(now));
+        pace.note_return();
+        pace.expect(expected, now - FLIGHT, now);
+        !pace.is_idle(now)
+    }
+
+    #[test]
+    fn a_lone_client_never_waits() {
+        let mut pace = Pace::default();
+        assert!((0..10).all(|_| !round(&mut pace, 1, 1, Instant::now())));
+    }
+
+    #[test]
+    fn a_job_waits_for_the_clients_of_the_last_one_no_longer_than_that_took() {
+        let mut pace = Pace::default();
+        let now = Instant::now();
+        assert!(round(&mut pace, 4, 4, now));
+        assert_eq!([3, 4].map(|members| pace.awaits_until(members)), [Some(now + FLIGHT), None]);
+        assert!(pace.is_complete(4) && !pace.is_complete(3) && pace.is_idle(now + FLIGHT));
+        pace.expect(1000, now, now + 50 * MAX_WAIT);
+        assert_eq!(pace.awaits_until(1), Some(now + 51 * MAX_WAIT));
+        assert!(pace.is_complete(MAX_EXPECTED));
+    }
+
+    #[test]
+    fn wrong_guesses_become_rare_and_right_ones_resume() {
+        let mut pace = Pace::default();
+        let mut waits = |members| (0..1000).filter(|_| round(&mut pace, members, 4, Instant::now())).count();
+        assert_eq!(waits(3), 21);
+        assert!(waits(4) >= 1000 - MAX_PAUSED_JOBS as usize);
+    }
+}
