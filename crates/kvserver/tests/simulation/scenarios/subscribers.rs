@@ -97,6 +97,8 @@ fn a_subscriber_that_has_missed_messages_of_another_shard_is_disconnected() {
 fn a_pipeline_of_subscriptions_takes_the_round_trips_of_one() {
     let latency = Duration::from_millis(20);
     scenario(Layout { latency: latency..=latency, ..Layout::default() }, |cluster| {
+        // Each part of a pipeline that arrives in parts has its own round trips.
+        network::set_splits(false);
         let [mut client, _] = subscriber_and_cache(&cluster.followers(0)[0]);
         let mut time_of = |commands: &str| {
             let start = time::now();
