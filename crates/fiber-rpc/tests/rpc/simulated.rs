@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::support::*;
 use bytes::Bytes;
 use fiber_rpc::tls::Plaintext;
-use fiber_rpc::{Channel, Pool, PoolConfig, Server, Target};
+use fiber_rpc::{Channel, ChannelConfig, Pool, PoolConfig, Server, Target};
 use fiber_runtime::sim::{Host, Sim, network};
 use fiber_runtime::{random, time};
 use moon_testkit::effort::few_or_all;
@@ -91,6 +91,34 @@ fn trace(seed: u64) -> u64 {
 #[test]
 fn calls_succeed_again_after_every_fault() {
     fiber_runtime::sim::explore(seeds(), || assert!(calls_under_faults() > 0, "no fault has hit a call"));
+}
+
+#[test]
+fn slow_link_carries_more_than_fits_between_pings() {
+    // One frame, a message in parts, and many messages without an answer.
+    for (count, bytes) in [(1, 1 << 20), (1, 2 << 20), (2000, 500)] {
+        Sim::new(1).hooks(false).run(move || {
+            network::set_latency(millis(20)..=millis(20));
+            network::set_buffer_bytes(4096);
+            start_server(&Host::new("server"));
+            let client = Host::new("client").spawn(move || {
+                time::sleep(millis(1));
+                let channel = Channel::to("server:70".parse::<Target>().unwrap(), ChannelConfig::lan());
+                let began = time::now();
+                let call = |payload: Vec<u8>| {
+                    channel.call(ANY, "echo", Bytes::from(payload), began + millis(200_000))
+                };
+                call(Vec::new()).unwrap();
+                for _ in 1..count {
+                    channel.send(ANY, "inline_note", Bytes::from(pattern(bytes))).unwrap();
+                }
+                assert_eq!(call(pattern(bytes)).unwrap().len(), bytes);
+                assert!(time::now() - began > millis(8000), "three pings would have failed");
+                assert_eq!(channel.stats().connects, 1);
+            });
+            client.join().unwrap();
+        });
+    }
 }
 
 #[test]

@@ -24,6 +24,10 @@ use crate::status::{Code, Status};
 /// is closed.
 const SKIP_FACTOR: u64 = 16;
 
+/// While much arrives, the server shows at this interval that it is alive. On a slow link, the
+/// client's ping may wait behind its other bytes for longer than its timeout.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(250);
+
 impl Connection {
     pub(super) fn read_frames(self: &Arc<Self>, shared: &Arc<Shared>) -> Disconnect {
         let limits = &shared.limits;
@@ -36,6 +40,7 @@ impl Connection {
         let mut replies = Items::new();
         let mut idle = limits.handshake_timeout;
         let mut idle_since = time::now();
+        let mut next_keepalive = idle_since + KEEPALIVE_INTERVAL;
         loop {
             if self.outbox().is_over() {
                 let Some(waited) = self.wait_for_room() else { return Disconnect::Closed };
@@ -61,6 +66,10 @@ impl Connection {
             if frames > 0 {
                 idle = limits.idle_timeout;
                 idle_since = now;
+            }
+            if !reader.is_quiet() && now >= next_keepalive && self.client.get().is_some() {
+                next_keepalive = now + KEEPALIVE_INTERVAL;
+                self.push(Outbound::Probe);
             }
             // Lets the writer and the calls run even if the socket always has more bytes, also
             // within one long message. Inline replies to a quiet peer leave at once, while the

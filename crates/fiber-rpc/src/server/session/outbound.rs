@@ -39,7 +39,7 @@ pub(in crate::server) enum Outbound {
     Pong {
         call_id: u64,
     },
-    /// Empty padding, which a closed socket answers with a reset.
+    /// Empty padding. It is a sign of life, and a closed socket answers it with a reset.
     Probe,
     Hello,
     GoAway(Status),
