@@ -37,7 +37,7 @@ pub struct ReplicaConfig {
     pub snapshots: SnapshotStoreConfig,
     /// Bytes of a chunk of a snapshot. On far links, chunks of up to 16 MiB in all are in flight.
     pub chunk_bytes: usize,
-    /// How long a chunk may take before its transfer ends.
+    /// How long a chunk may take before it is sent again, with up to four times as much time.
     pub chunk_timeout: Duration,
     /// Events that wait for the replica. Messages beyond are dropped, proposals and reads wait.
     pub max_queued_events: usize,

@@ -40,9 +40,15 @@ const MAX_CHUNKS: u64 = 64;
 /// do not all time out.
 const FIRST_CHUNKS: u64 = 4;
 
-/// How many chunks may be in flight.
+/// The timeout of a chunk doubles when it has passed, up to this factor. Otherwise no chunk would
+/// ever cross a narrow link.
+const MAX_PATIENCE: u32 = 4;
+
+/// How many chunks may be in flight, and for how long.
 struct Window {
     chunks: u64,
+    /// The factor of [`ReplicaConfig::chunk_timeout`].
+    patience: u32,
     /// The most that the receiver takes.
     limit: u64,
     /// The shortest time that an answer took. What the transport knows may be from before the peer
@@ -53,7 +59,7 @@ struct Window {
 impl Window {
     fn new(chunk_bytes: usize) -> Window {
         let limit = (WINDOW_BYTES / chunk_bytes as u64).clamp(1, MAX_CHUNKS);
-        Window { chunks: limit.min(FIRST_CHUNKS), limit, round_trip: Duration::MAX }
+        Window { chunks: limit.min(FIRST_CHUNKS), patience: 1, limit, round_trip: Duration::MAX }
     }
 
     /// Allows at most one chunk on a near link, and one more for each millisecond of a round trip.
@@ -61,6 +67,16 @@ impl Window {
         self.round_trip = self.round_trip.min(took);
         let chunks = if took < timeout / 4 { self.chunks + 1 } else { self.chunks - 1 };
         self.chunks = chunks.clamp(1, self.limit.min(1 + self.round_trip.as_millis() as u64));
+        if took < timeout / 4 {
+            self.patience = 1;
+        }
+    }
+
+    fn lost(&mut self, took: Duration, timeout: Duration) {
+        self.chunks = 1;
+        if took >= timeout * self.patience {
+            self.patience = MAX_PATIENCE.min(2 * self.patience);
+        }
     }
 }
 
@@ -142,7 +158,7 @@ impl<D: Disk> Transfer<D> {
         loop {
             let ack = match self.burst(&file, offset, &mut window)? {
                 Ok(ack) => ack,
-                Err(error) if time::now() >= heard + self.config.chunk_timeout * MAX_CHUNK_TIMEOUTS => {
+                Err(error) if time::now() >= heard + self.timeout(&window) * MAX_CHUNK_TIMEOUTS => {
                     return Err(GaveUp { is_cut_off: true, ..error.to_string().into() });
                 }
                 Err(_) => {
@@ -199,7 +215,7 @@ impl<D: Disk> Transfer<D> {
             let end = file.bytes().min(received.saturating_add(window.chunks * length));
             while is_following && next < end && in_flight < window.chunks {
                 let (chunk, answer) = (self.chunk(file, next)?, answer.clone());
-                let (transport, timeout) = (self.transport.clone(), self.config.chunk_timeout);
+                let (transport, timeout) = (self.transport.clone(), self.timeout(window));
                 self.shared.spawn("snapshot-chunk", move || {
                     let sent = time::now();
                     let result = transport.snapshot_chunk(chunk, sent + timeout);
@@ -213,14 +229,17 @@ impl<D: Disk> Transfer<D> {
             }
             in_flight -= 1;
             // The wait ends even if the fiber of the chunk has panicked.
-            let ended = answers.recv_until(time::now() + self.config.chunk_timeout * MAX_CHUNK_TIMEOUTS);
+            let ended = answers.recv_until(time::now() + self.config.chunk_timeout * (MAX_PATIENCE + 1));
             match ended.map_err(|_| "the transport does not keep its deadline")? {
                 (Ok(SnapshotAck::Wanted { offset }), took) => {
                     wanted = wanted.max(Some(offset));
                     window.answered(took, self.config.chunk_timeout);
                 }
                 (Ok(ack), _) => return Ok(Ok(ack)),
-                (Err(error), _) => (lost, window.chunks) = (Some(error), 1),
+                (Err(error), took) => {
+                    lost = Some(error);
+                    window.lost(took, self.config.chunk_timeout);
+                }
             }
         }
         let offset = wanted.unwrap_or(start);
@@ -229,6 +248,10 @@ impl<D: Disk> Transfer<D> {
             window.chunks = window.limit;
         }
         Ok(lost.filter(|_| offset == start).map_or(Ok(SnapshotAck::Wanted { offset }), Err))
+    }
+
+    fn timeout(&self, window: &Window) -> Duration {
+        self.config.chunk_timeout * window.patience
     }
 
     fn chunk(&self, file: &Arc<SnapshotFile<D>>, offset: u64) -> Result<SnapshotChunk, GaveUp> {

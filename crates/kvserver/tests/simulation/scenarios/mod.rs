@@ -22,6 +22,7 @@ mod scale;
 mod scripts;
 mod sentinel;
 mod shared_jobs;
+mod slow_links;
 mod stalls;
 mod subscribers;
 
