@@ -48,6 +48,9 @@ const ALONE_DIVISOR: u64 = 32;
 pub(super) struct Log {
     evicted: Marks,
     slots: Slots,
+    /// The last entry, and the bytes of the log up to its end. Each round asks for them many times.
+    last: EntryId,
+    end: u64,
     /// The most memory of applied entries.
     memory_limit: Option<u64>,
     /// Storage may have removed the entries up to here.
@@ -67,6 +70,8 @@ impl Log {
     pub(super) fn new(evicted: Marks, entries: Vec<Entry>, commit: Index, applied: Index) -> Log {
         let (base, edge) = (evicted.base().index, evicted.edge().index);
         let mut log = Log {
+            last: evicted.edge(),
+            end: evicted.end_of(edge),
             evicted,
             slots: Slots::default(),
             memory_limit: None,
@@ -113,7 +118,16 @@ impl Log {
 
     /// The last entry.
     pub(super) fn last(&self) -> EntryId {
-        self.slots.back().map_or_else(|| self.evicted.edge(), |slot| slot.run.last())
+        debug_assert_eq!((self.last, self.end), self.find_end());
+        self.last
+    }
+
+    /// Returns what `last` and `end` must be.
+    fn find_end(&self) -> (EntryId, u64) {
+        match self.slots.back() {
+            Some(Slot { run, end }) => (run.last(), *end),
+            None => (self.evicted.edge(), self.evicted.end_of(self.edge())),
+        }
     }
 
     /// Highest committed index.
@@ -213,7 +227,12 @@ impl Log {
         self.bytes_between(after, up_to) + up_to.saturating_sub(after) * SLOT_BYTES
     }
 
+    #[inline]
     fn end_of(&self, index: Index) -> u64 {
+        if index >= self.last.index { self.end } else { self.end_of_earlier(index) }
+    }
+
+    fn end_of_earlier(&self, index: Index) -> u64 {
         if index <= self.edge() {
             return self.evicted.end_of(index);
         }
@@ -249,14 +268,12 @@ impl Log {
 
     /// Appends entries.
     pub(super) fn extend(&mut self, runs: Vec<Run>) {
-        let mut last = self.last();
-        let mut end = self.end_of(last.index);
         for run in runs {
             let id = run.first();
+            let last = std::mem::replace(&mut self.last, run.last());
             assert!(id.index == last.index + 1 && id.term >= last.term, "{id:?} does not follow {last:?}");
-            last = run.last();
-            end += run.size();
-            self.slots.push(Slot { run, end });
+            self.end += run.size();
+            self.slots.push(Slot { run, end: self.end });
         }
     }
 
@@ -279,6 +296,7 @@ impl Log {
             }
             None => self.slots.truncate(position),
         }
+        (self.last, self.end) = self.find_end();
         self.issued = self.issued.min(from - 1);
         self.persisted = self.persisted.min(from - 1);
     }
@@ -408,6 +426,7 @@ impl Log {
         } else {
             self.slots.clear();
             self.evicted = Marks::new(last);
+            (self.last, self.end) = self.find_end();
             self.issued = last.index;
             self.persisted = self.persisted.min(self.commit);
             self.commit

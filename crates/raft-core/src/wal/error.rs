@@ -89,10 +89,9 @@ pub enum WalError {
 impl WalError {
     /// Wraps an error of the file system, and distinguishes a full disk.
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> WalError {
-        let path = path.to_owned();
         move |source| match is_full(&source) {
-            true => WalError::DiskFull { action, path, source },
-            false => WalError::Io { action, path, source },
+            true => WalError::DiskFull { action, path: path.to_owned(), source },
+            false => WalError::Io { action, path: path.to_owned(), source },
         }
     }
 
