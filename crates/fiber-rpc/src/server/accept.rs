@@ -2,6 +2,7 @@
 //! resources.
 
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -32,7 +33,7 @@ pub(super) fn run(shared: &Arc<Shared>) {
                 match session::admit(shared, &stream, peer) {
                     Ok(admitted) => {
                         let builder = FiberBuilder::new().name(format!("rpc connection of {peer}"));
-                        drop(builder.balanced_among(shared.workers.clone()).spawn(move || admitted.run()));
+                        drop(builder.balanced_among(next_workers(shared)).spawn(move || admitted.run()));
                     }
                     Err(message) => turn_away(&stream, Code::Overloaded, message),
                 }
@@ -53,6 +54,13 @@ pub(super) fn run(shared: &Arc<Shared>) {
             }
         }
     }
+}
+
+/// Returns the workers that may serve the connection which was just admitted.
+fn next_workers(shared: &Shared) -> Range<usize> {
+    let Range { start, end } = shared.workers;
+    let is_packed = shared.state.read(|state| state.connections.len()) <= shared.packed_connections;
+    if is_packed { start..end.min(start.saturating_add(1)) } else { start..end }
 }
 
 /// Whether only this connection failed before it was accepted; then the next one may succeed.

@@ -65,6 +65,7 @@ pub struct ServerBuilder {
     tls: Option<ServerTls>,
     plaintext: Plaintext,
     workers: Range<usize>,
+    packed_connections: usize,
 }
 
 type Describe = fn(&[Arc<dyn Service>]) -> Arc<dyn Service>;
@@ -99,6 +100,7 @@ impl Default for ServerBuilder {
             tls: None,
             plaintext: Plaintext::default(),
             workers: 0..usize::MAX,
+            packed_connections: 0,
         }
     }
 }
@@ -172,6 +174,14 @@ impl ServerBuilder {
         self
     }
 
+    /// Serves a new connection on the first of the [workers](ServerBuilder::workers) if fewer than
+    /// `connections` others are open. Its calls then wake no thread to reach a fiber of that
+    /// worker. Default 0.
+    pub fn packed_connections(mut self, connections: usize) -> ServerBuilder {
+        self.packed_connections = connections;
+        self
+    }
+
     /// Listens on `address`; port 0 lets the system choose. Connections wait until
     /// [`Server::serve`] is called.
     ///
@@ -205,6 +215,7 @@ impl ServerBuilder {
             metrics: builder.metrics,
             tls: builder.tls,
             workers: builder.workers,
+            packed_connections: builder.packed_connections,
             listener,
             local_addr,
             state: Signalled::new(State {
@@ -252,6 +263,7 @@ struct Shared {
     metrics: Option<CallMetrics>,
     tls: Option<ServerTls>,
     workers: Range<usize>,
+    packed_connections: usize,
     listener: TcpListener,
     local_addr: SocketAddr,
     state: Signalled<State>,

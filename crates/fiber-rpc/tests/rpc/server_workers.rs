@@ -25,9 +25,10 @@ impl Service for Where {
 }
 
 /// Opens 24 connections one by one, and returns how many of them each of 4 workers has got.
-fn shares(workers: Range<usize>) -> BTreeMap<u8, usize> {
+fn shares(workers: Range<usize>, packed: usize) -> BTreeMap<u8, usize> {
     run(4, move || {
-        let server = Server::builder().service(Where).workers(workers).bind(any_address()).unwrap().spawn();
+        let builder = Server::builder().service(Where).workers(workers).packed_connections(packed);
+        let server = builder.bind(any_address()).unwrap().spawn();
         let channels: Vec<_> = (0..24).map(|_| channel(&server)).collect();
         let mut shares = BTreeMap::new();
         for channel in &channels {
@@ -42,6 +43,13 @@ fn shares(workers: Range<usize>) -> BTreeMap<u8, usize> {
 
 #[test]
 fn connections_are_spread_over_the_given_workers() {
-    let shares = shares(1..9);
+    let shares = shares(1..9, 0);
     assert!(shares.keys().eq(&[1, 2, 3]) && shares.values().all(|share| *share <= 12), "{shares:?}");
+}
+
+#[test]
+fn packed_connections_share_the_first_worker_and_further_ones_are_spread() {
+    assert_eq!(shares(1..9, 24), BTreeMap::from([(1, 24)]));
+    let shares = shares(1..9, 16);
+    assert!(shares.keys().eq(&[1, 2, 3]) && shares[&1] >= 16, "{shares:?}");
 }

@@ -5,7 +5,7 @@
 //!
 //! | workers | owner | executor and apply | connections and background fibers |
 //! |---|---|---|---|
-//! | 1 to 3 | 0 | 0 | all; Redis clients [prefer 0](placement) |
+//! | 1 to 3 | 0 | 0 | all; peers and Redis clients [prefer 0](placement) |
 //! | 4 or more | 0 | 1, or 0 in a node without peers | from 2 on |
 //!
 //! Sharing lowers the highest throughput on a large machine. With peers and enough workers, the
@@ -55,6 +55,12 @@ pub fn has_few_workers() -> bool {
 pub fn client_workers() -> Range<usize> {
     let workers = Handle::current().workers();
     if workers < MANY_WORKERS { 0..workers } else { 2..workers }
+}
+
+/// The number of connections to the peer port that share the worker of the Raft owner. It is enough
+/// for the members of a cluster, whose messages then wake one thread instead of two.
+pub fn packed_peer_connections() -> usize {
+    if has_few_workers() { 32 } else { 0 }
 }
 
 /// The worker of the executor and of apply. If a node has heartbeats to send and a worker to spare,

@@ -170,6 +170,7 @@ fn open_rpc(
         .service(proto::KvRelayServer::new(node.shards_service.clone()))
         .service(proto::KvShardsServer::new(node.shards_service.clone()))
         .workers(kv_process::runtime::client_workers())
+        .packed_connections(kv_process::runtime::packed_peer_connections())
         .limits(server_limits(settings, limits))
         .overflow(MEMBER_CONNECTIONS, move |address| members.has_peer_at(address))
         .plaintext(settings.rpc_plaintext);
