@@ -11,7 +11,6 @@
 //! The lookup, the prefetch and the write thus share one hash and one buffer. The cost is that a
 //! follower copies a short value once more.
 
-use std::num::NonZero;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -20,6 +19,7 @@ use kv_protocol::command::span::Span;
 use kv_protocol::command::{Outcome, Session};
 use kv_values::value::Kind;
 
+use super::database_set::DatabaseSet;
 use super::edit_run::EditRun;
 use super::footprint::Footprint;
 use super::item::{Datum, Item};
@@ -66,7 +66,7 @@ pub(crate) enum Note {
     Remember(Session, Outcome),
     Message(Message),
     Served { request_id: u64, reply: Bytes },
-    Receipt { request_id: u64, answers: Bytes },
+    Receipt { request_id: u64, answers: Range<usize> },
     Author(u64),
 }
 
@@ -125,15 +125,21 @@ impl ChangeSet {
 
     /// Returns an empty set with its memory, unless that is unusually much.
     pub(super) fn emptied(self) -> Option<ChangeSet> {
-        let ChangeSet { mut entries, mut changes, mut bytes, .. } = self;
-        if entries.capacity().max(changes.capacity()) > RESERVED_CHANGES || bytes.capacity() > RESERVED_BYTES
-        {
+        let ChangeSet { mut entries, mut notes, mut changes, mut bytes, .. } = self;
+        let longest = entries.capacity().max(notes.capacity()).max(changes.capacity());
+        if longest > RESERVED_CHANGES || bytes.capacity() > RESERVED_BYTES {
             return None;
         }
         entries.clear();
+        notes.clear();
         changes.clear();
         bytes.clear();
-        Some(ChangeSet { entries, changes, bytes, ..ChangeSet::default() })
+        Some(ChangeSet { entries, notes, changes, bytes, ..ChangeSet::default() })
+    }
+
+    /// Returns the answers of a [`Note::Receipt`].
+    pub(crate) fn answers(&self, answers: &Range<usize>) -> &[u8] {
+        &self.bytes[answers.clone()]
     }
 
     /// About the bytes of keys and short strings in `count` of its changes.
@@ -180,12 +186,7 @@ impl EntryChanges {
     /// The databases that it empties.
     #[inline]
     pub(crate) fn emptied(&self) -> impl Iterator<Item = u8> + use<> {
-        let mut bits = self.emptied;
-        std::iter::from_fn(move || {
-            let database = NonZero::new(bits)?.trailing_zeros();
-            bits &= bits - 1;
-            Some(database as u8)
-        })
+        DatabaseSet(self.emptied).into_iter()
     }
 }
 

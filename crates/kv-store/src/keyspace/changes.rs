@@ -229,6 +229,10 @@ pub(crate) struct Fresh {
 }
 
 impl Fresh {
+    pub(crate) fn len(&self) -> usize {
+        self.batch.records.len()
+    }
+
     /// The shard has gained or lost slots.
     pub(crate) fn note_epoch(&mut self, epoch: SlotEpoch) {
         self.epochs.push(Arc::new(epoch));

@@ -39,6 +39,7 @@ use super::reserved::{RESERVED, RESERVED_DATABASE};
 use super::sessions::SessionRecord;
 use super::summary::Summary;
 use super::table::Pages;
+use super::times::Times;
 use super::usage::Tick;
 use super::versions::Versions;
 use crate::per_thread::PerThread;
@@ -53,8 +54,7 @@ pub use kv_values::value::Value;
 pub(crate) struct Contents {
     databases: Box<[Database]>,
     pub(crate) sessions: Versions<SessionRecord>,
-    /// The time of the log at each revision, as the only key's value.
-    pub(crate) clock: Versions<u64>,
+    pub(crate) times: Times,
     pub(crate) removals: Removals,
     pub(crate) departed: Departed,
     pub(crate) arrivals: Arrivals,
@@ -99,7 +99,7 @@ impl Contents {
         Contents {
             databases: (0..DATABASES).map(Database::new).collect(),
             sessions: Versions::new(),
-            clock: Versions::new(),
+            times: Times::default(),
             removals: Removals::new(),
             departed: Departed::new(),
             arrivals: Arrivals::default(),
@@ -147,7 +147,7 @@ impl Contents {
         });
         let are_new = vacated.database(RESERVED_DATABASE).load(pages);
         assert!(are_new, "a reserved key comes twice at {at}");
-        vacated.clock.insert(0, at, Some(summary.time));
+        vacated.times.set(at, summary.time);
         vacated.publish(summary);
         vacated
     }
@@ -169,7 +169,7 @@ impl Contents {
 
     /// The time of the log at a revision.
     pub(crate) fn time(&self, at: u64) -> u64 {
-        self.clock.get(0, at).unwrap_or(0)
+        self.times.at(at)
     }
 
     /// What a key holds at a revision, unless its time has come.

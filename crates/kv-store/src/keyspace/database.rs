@@ -349,14 +349,14 @@ impl Database {
         }
         let mut group = [0; PREFETCH_KEYS];
         let mut count = 0;
-        for hash in hashes.take(MAX_PREFETCHED_KEYS) {
+        hashes.take(MAX_PREFETCHED_KEYS).for_each(|hash| {
             group[count] = hash;
             count += 1;
             if count == PREFETCH_KEYS {
                 self.newest.prefetch(&group);
                 count = 0;
             }
-        }
+        });
         self.newest.prefetch(&group[..count]);
     }
 

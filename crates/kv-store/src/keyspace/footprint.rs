@@ -56,7 +56,7 @@ impl Footprint {
     }
 
     /// The memory of the record and the value.
-    #[inline]
+    #[inline(always)]
     pub fn bytes(self, database: u8, key: &[u8]) -> u64 {
         let length = counted_bytes(database, key, self.value_bytes - usize::from(self.saved_bytes)) as usize;
         if self.tree_bytes.is_none() && length <= MAX_PACKED_BYTES {

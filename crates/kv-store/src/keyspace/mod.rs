@@ -50,6 +50,7 @@
 
 // The keys of one database.
 pub mod database;
+pub(crate) mod database_set;
 pub mod deadlines;
 pub(crate) mod due;
 pub mod footprint;
@@ -64,6 +65,7 @@ mod patched;
 mod preserved;
 mod recent;
 pub(crate) mod table;
+mod times;
 
 // One state.
 mod arrivals;

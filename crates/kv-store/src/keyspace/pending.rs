@@ -365,6 +365,12 @@ impl Pending {
         self.open.notes.push(note);
     }
 
+    pub(super) fn note_receipt(&mut self, request_id: u64, answers: &[u8]) {
+        let start = self.open.bytes.len();
+        self.open.bytes.extend_from_slice(answers);
+        self.note(Note::Receipt { request_id, answers: start..self.open.bytes.len() });
+    }
+
     pub(super) fn count_allocated(&mut self, bytes: usize) {
         self.entry.allocated += bytes;
     }

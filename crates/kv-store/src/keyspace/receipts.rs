@@ -35,10 +35,17 @@ pub struct Receipts {
     /// The last entry with a receipt for one of them. Relaxed: it is read after `open`.
     last_index: AtomicU64,
     /// By request ID. `None` if a snapshot has replaced entries that may have had receipts.
-    open: Spin<HashMap<u64, Option<Vec<Bytes>>>>,
+    open: Spin<HashMap<u64, Option<Collected>>>,
     remote: Spin<Remote>,
     /// Without a clock, no receipts are kept for other shards.
     clock: Option<Clock>,
+}
+
+/// The receipts of one batch. Few are ever read, so they share a buffer.
+#[derive(Clone, Debug, Default)]
+struct Collected {
+    bytes: Vec<u8>,
+    lengths: Vec<usize>,
 }
 
 #[derive(Debug, Default)]
@@ -82,7 +89,7 @@ impl Receipts {
 
     pub fn collector(&self) -> ReceiptCollector<'_> {
         let number = self.base + self.issued.fetch_add(1, Ordering::Relaxed);
-        self.open.lock(|open| open.insert(number, Some(Vec::new())));
+        self.open.lock(|open| open.insert(number, Some(Collected::default())));
         ReceiptCollector { receipts: self, number }
     }
 
@@ -104,11 +111,10 @@ impl Receipts {
         })
     }
 
-    pub(crate) fn note(&self, index: u64, request_id: u64, answers: Bytes) {
+    pub(crate) fn note(&self, index: u64, request_id: u64, answers: &[u8]) {
         if request_id & REMOTE != 0 {
             let Some(clock) = self.clock else { return };
-            // A slice would keep the whole frame of its entry in memory.
-            let receipt = (clock.now(), request_id, Bytes::copy_from_slice(&answers));
+            let receipt = (clock.now(), request_id, Bytes::copy_from_slice(answers));
             self.remote.lock(|remote| {
                 remote.bytes += answers.len() + RECEIPT_BYTES;
                 remote.receipts.push_back(receipt);
@@ -121,7 +127,12 @@ impl Receipts {
             });
         } else if request_id.wrapping_sub(self.base) < self.issued.load(Ordering::Relaxed) {
             self.last_index.store(index, Ordering::Relaxed);
-            self.open.lock(|open| open.get_mut(&request_id)?.as_mut().map(|all| all.push(answers)));
+            self.open.lock(|open| {
+                if let Some(Some(Collected { bytes, lengths })) = open.get_mut(&request_id) {
+                    bytes.extend_from_slice(answers);
+                    lengths.push(answers.len());
+                }
+            });
         }
     }
 
@@ -150,7 +161,9 @@ impl Receipts {
 impl ReceiptCollector<'_> {
     /// The receipts so far, in order. `None` if some may be missing.
     pub fn receipts(&self) -> Option<Vec<Bytes>> {
-        self.receipts.open.lock(|open| open[&self.number].clone())
+        let Collected { bytes, lengths } = self.receipts.open.lock(|open| open[&self.number].clone())?;
+        let mut rest = Bytes::from(bytes);
+        Some(lengths.into_iter().map(|length| rest.split_to(length)).collect())
     }
 }
 

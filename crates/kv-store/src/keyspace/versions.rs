@@ -1,5 +1,5 @@
 //! A map that keeps the past: every key has a chain of versions, newest first, in one skip list. It
-//! holds the sessions and the time of the log. Keys are numbers.
+//! holds the sessions. Keys are numbers.
 //!
 //! ```text
 //!   (1, 9) "x"   (1, 4) "w"   (2, 7) gone   (2, 2) "v"   (3, 5) "u"

@@ -134,7 +134,7 @@ impl KvMachine {
         } else {
             self.store_sorted(storing, entry);
         }
-        notes.iter().for_each(|note| self.take_note(entry.index, note));
+        notes.iter().for_each(|note| self.take_note(set, entry.index, note));
         self.author = 0;
     }
 
@@ -199,7 +199,7 @@ impl KvMachine {
     }
 
     #[cold]
-    fn take_note(&mut self, index: u64, note: &Note) {
+    fn take_note(&mut self, set: &ChangeSet, index: u64, note: &Note) {
         match note {
             Note::Remember(session, outcome) => self.remember(index, *session, outcome.clone()),
             Note::Message(message) => self.apply_events.push((index, ApplyEvent::Message(message.clone()))),
@@ -207,7 +207,7 @@ impl KvMachine {
                 .apply_events
                 .push((index, ApplyEvent::Served { request_id: *request_id, reply: reply.clone() })),
             Note::Receipt { request_id, answers } => {
-                self.store.receipts.note(index, *request_id, answers.clone())
+                self.store.receipts.note(index, *request_id, set.answers(answers))
             }
             Note::Author(_) => {}
         }

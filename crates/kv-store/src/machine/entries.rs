@@ -25,6 +25,10 @@ use crate::keyspace::{ChangeSet, Pending, WriteBatch};
 /// thousand short entries may each build a large value.
 const MAX_UNPUBLISHED_BYTES: usize = 16 << 20;
 
+/// With this number of stored changes, a publication comes before the next set. The buffer of the
+/// replaced values then stays in the CPU's cache, and that of the changes is not copied to grow.
+const PUBLISHED_CHANGES: usize = 128;
+
 /// An ordinary entry allocates at most `ORDINARY_BYTES` plus [`ORDINARY_FACTOR`] times its length.
 /// The size of the log stands for that. The rest counts as [`KvMachine::replay_bytes`].
 const ORDINARY_BYTES: usize = 32 << 10;
@@ -96,6 +100,8 @@ impl KvMachine {
                 self.publish(self.index);
                 // The owner of the log may run on this worker, and has to send heartbeats.
                 fiber_runtime::yield_now();
+            } else if self.fresh.len() >= PUBLISHED_CHANGES && self.unstored.is_empty() {
+                self.publish(self.index);
             }
             next += self.take_entries(run, next..run.len().min(next + PREFETCHED_ENTRIES), outcomes)?;
         }
@@ -269,7 +275,7 @@ impl KvMachine {
     /// Loads the key that the first effect of each entry reads into the cache, so that their waits
     /// for memory overlap. That decodes and hashes it twice, which pays only in a large store.
     fn prefetch_lookups(&self, run: &Run, positions: Range<usize>) {
-        if !table::is_large(self.databases.iter().map(|totals| totals.counts.keys as usize).sum()) {
+        if !table::is_large(self.used_totals().map(|totals| totals.counts.keys as usize).sum()) {
             return;
         }
         let mut lookups = run

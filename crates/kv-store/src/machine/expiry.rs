@@ -8,7 +8,6 @@
 //! Each publication frees some masked fields, which is no part of the state.
 
 use bytes::Bytes;
-use kv_protocol::command::program::DATABASES;
 use kv_values::value::Value;
 
 use super::KvMachine;
@@ -36,7 +35,7 @@ impl KvMachine {
     }
 
     pub(super) fn set_time(&mut self, index: u64, time: u64) {
-        if let Some((revision, _)) = self.contents.clock.insert(0, index, Some(time)) {
+        if let Some(revision) = self.contents.times.set(index, time) {
             self.garbage.push(index, Version::Time(revision));
         }
         if time < self.time {
@@ -49,7 +48,7 @@ impl KvMachine {
     /// deadline is in the future.
     pub(super) fn remove_expired(&mut self, index: u64) {
         let mut left = EXPIRY_STEP;
-        for database in 0..DATABASES {
+        for database in self.used {
             while left > 0 && self.finds_expired(database) {
                 left -= self.remove_first(index, database, left.min(PREFETCH_KEYS));
             }
@@ -97,14 +96,14 @@ impl KvMachine {
 
     /// Whether expired fields may still take memory.
     pub(super) fn has_unpurged(&self) -> bool {
-        self.databases.iter().any(|totals| !totals.unpurged.is_empty())
+        self.used_totals().any(|totals| !totals.unpurged.is_empty())
     }
 
     /// Frees some masked fields, for a publication of `entries` entries.
     #[cold]
     pub(super) fn purge(&mut self, entries: usize) {
         let mut left = entries.saturating_mul(PURGED_PER_ENTRY).min(MAX_PURGED);
-        for database in 0..DATABASES {
+        for database in self.used {
             while left > 0
                 && let Some(key) = self.databases[usize::from(database)].unpurged.pop_first()
             {

@@ -6,10 +6,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use kv_protocol::command::program::DATABASES;
-
 use crate::keyspace::contents::Contents;
 use crate::keyspace::database::Retained;
+use crate::keyspace::database_set::DatabaseSet;
 use crate::keyspace::horizon::Horizon;
 use crate::keyspace::table::PREFETCH_KEYS;
 
@@ -58,7 +57,13 @@ impl Garbage {
     }
 
     /// Removes some of the versions that no reader can see any more, and at least `least` of them.
-    pub(super) fn collect(&mut self, contents: &Contents, horizon: &Horizon, least: usize) {
+    pub(super) fn collect(
+        &mut self,
+        contents: &Contents,
+        used: DatabaseSet,
+        horizon: &Horizon,
+        least: usize,
+    ) {
         let step = least.max(COMPACTION_STEP + 4 * std::mem::take(&mut self.added));
         for _ in in_turns(step.min(self.values.len())) {
             let (database, value) = self.values.pop_front().expect("they were counted");
@@ -81,7 +86,7 @@ impl Garbage {
             };
             self.remove_unless_held(contents, horizon, at, version);
         }
-        (0..DATABASES).for_each(|database| contents.database(database).release(horizon, step));
+        used.into_iter().for_each(|database| contents.database(database).release(horizon, step));
         shrink(&mut self.values);
         shrink(&mut self.versions);
         shrink(&mut self.held);
@@ -117,7 +122,7 @@ impl Garbage {
                     self.versions.push_back((horizon.brief + 1, version));
                 }
             }
-            Version::Time(revision) => contents.clock.remove(0, revision),
+            Version::Time(revision) => contents.times.remove(revision),
             Version::Session(client_id, revision) => contents.sessions.remove(client_id, revision),
         }
     }

@@ -56,6 +56,7 @@ use crate::keyspace::capture::Captured;
 use crate::keyspace::changes::Fresh;
 use crate::keyspace::contents::Contents;
 use crate::keyspace::database::Database;
+use crate::keyspace::database_set::DatabaseSet;
 use crate::keyspace::deadlines::Deadlines;
 use crate::keyspace::sessions::SessionTable;
 use crate::keyspace::{Pin, Store};
@@ -93,6 +94,8 @@ pub struct KvMachine {
     index: u64,
     revision: u64,
     databases: Box<[Totals; DATABASES as usize]>,
+    /// The databases that have had a key. A publication looks at no others.
+    used: DatabaseSet,
     /// See [`Summary::time`](crate::keyspace::Summary::time).
     time: u64,
     /// See [`Summary::ended_keys`](crate::keyspace::Summary::ended_keys).
@@ -172,6 +175,7 @@ impl KvMachine {
             index: 0,
             revision: 0,
             databases,
+            used: DatabaseSet::default(),
             time: 0,
             ended_keys: 0,
             sweeps: Sweeps::default(),

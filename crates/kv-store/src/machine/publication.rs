@@ -35,7 +35,7 @@ impl KvMachine {
         let allocated = std::mem::take(&mut self.allocated);
         self.contents.effort.note_memory(allocated, self.tombstones.len());
 
-        for database in 0..DATABASES {
+        for database in self.used {
             // It makes `has_ended` exact.
             self.finds_expired(database);
         }
@@ -59,7 +59,7 @@ impl KvMachine {
         self.store.changes().publish(self.index, &mut self.fresh, summary.live_bytes);
         self.store.apply_events.publish(self.index, &mut self.apply_events);
         let horizon = self.contents.advance_horizon();
-        (0..DATABASES).for_each(|database| self.settle(database, &horizon));
+        self.used.into_iter().for_each(|database| self.settle(database, &horizon));
         for (database, key, revision) in std::mem::take(&mut self.tombstones) {
             self.garbage.push(revision, Version::Tombstone(database, key, revision));
         }
@@ -67,7 +67,7 @@ impl KvMachine {
         let records = allocated / DatabaseCounts::KEY_BYTES as usize;
         self.sweeps.run(&self.contents, &horizon, records);
         self.contents.note_sweep(self.sweeps.first());
-        self.garbage.collect(&self.contents, &horizon, records);
+        self.garbage.collect(&self.contents, self.used, &horizon, records);
         self.replaced.set(self.replaced_bytes() as usize);
         if self.contents.tick(self.time).is_some() {
             self.usage.set(summary.keys as usize * USAGE_BYTES);
@@ -87,9 +87,9 @@ impl KvMachine {
             return None;
         }
         let horizon = self.contents.advance_horizon();
-        (0..DATABASES).for_each(|database| self.settle(database, &horizon));
+        self.used.into_iter().for_each(|database| self.settle(database, &horizon));
         self.sweeps.run(&self.contents, &horizon, 0);
-        self.garbage.collect(&self.contents, &horizon, LEFTOVER_STEP);
+        self.garbage.collect(&self.contents, self.used, &horizon, LEFTOVER_STEP);
         self.replaced.set(self.replaced_bytes() as usize);
         Some(if leftover_bytes(self) < before { STEP_PAUSE } else { PINNED_PAUSE })
     }
@@ -117,7 +117,8 @@ impl KvMachine {
 
     /// The memory of the values that were replaced or flushed, and are not freed yet.
     pub(super) fn replaced_bytes(&self) -> u64 {
-        let past: u64 = (0..DATABASES).map(|database| self.contents.database(database).past_bytes()).sum();
+        let past: u64 =
+            self.used.into_iter().map(|database| self.contents.database(database).past_bytes()).sum();
         past + self.sweeps.memory_bytes()
     }
 
@@ -125,8 +126,8 @@ impl KvMachine {
     pub fn summary(&self) -> Summary {
         let databases = self.counts();
         let versions: usize =
-            (0..DATABASES).map(|database| self.contents.database(database).versions()).sum();
-        let first = self.databases.iter().map(|totals| totals.deadlines.first()).min().unwrap_or(u64::MAX);
+            self.used.into_iter().map(|database| self.contents.database(database).versions()).sum();
+        let first = self.used_totals().map(|totals| totals.deadlines.first()).min().unwrap_or(u64::MAX);
         Summary {
             applied_index: self.index,
             revision: self.revision,
@@ -149,19 +150,20 @@ impl KvMachine {
         if self.time > 0 {
             hash = hash.wrapping_add(xxh3_64_with_seed(&self.time.to_be_bytes(), 0));
         }
-        self.databases.iter().fold(hash, |hash, totals| hash.wrapping_add(totals.hash))
+        self.used_totals().fold(hash, |hash, totals| hash.wrapping_add(totals.hash))
     }
 
     pub(super) fn counts(&self) -> [DatabaseCounts; DATABASES as usize] {
-        std::array::from_fn(|database| {
+        let mut all = [DatabaseCounts::default(); _];
+        for database in self.used.into_iter().map(usize::from) {
             let Totals { counts, deadlines, .. } = &self.databases[database];
-            if counts.keys == 0 {
-                return *counts;
-            }
+            all[database] = *counts;
+            all[database].index_bytes = deadlines.memory_bytes();
+        }
+        all
+    }
 
-            let mut counts = *counts;
-            counts.index_bytes = deadlines.memory_bytes();
-            counts
-        })
+    pub(super) fn used_totals(&self) -> impl Iterator<Item = &Totals> {
+        self.used.into_iter().map(|database| &self.databases[usize::from(database)])
     }
 }

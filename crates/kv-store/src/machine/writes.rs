@@ -214,6 +214,10 @@ impl KvMachine {
             counter.count(database, key, share, 1);
         }
         let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
+        if counts.keys == 0 {
+            std::hint::cold_path();
+            self.used.insert(database);
+        }
         counts.keys += 1;
         counts.bytes += share.bytes;
         counts.record_bytes += share.memory_bytes;

@@ -60,14 +60,19 @@ fn run_received(batch: &mut WriteBatch<'_>, received: &Received) -> Reply {
             &*few
         }
         None => {
-            std::hint::cold_path();
-            many = received.words().collect();
+            many = all_words(received);
             &many
         }
     };
     limit_reply(batch, received.database(), words, |batch| {
         row_of(received).execute(batch, words, received.key_hash())
     })
+}
+
+#[cold]
+#[inline(never)]
+fn all_words(received: &Received) -> Vec<&[u8]> {
+    received.words().collect()
 }
 
 fn call(batch: &mut WriteBatch<'_>, Call { database, words }: &Call) -> Reply {

@@ -90,9 +90,7 @@ impl WriteBatch<'_> {
                 self.put_string(RESERVED_DATABASE, &reply_key(request_id), reply, deadline);
                 self.note(Note::Served { request_id, reply: copy(reply) });
             }
-            Effect::Receipt { request_id, answers } => {
-                self.note(Note::Receipt { request_id, answers: copy(answers) })
-            }
+            Effect::Receipt { request_id, answers } => self.pending_mut().note_receipt(request_id, answers),
             Effect::Author(author) => self.note(Note::Author(author)),
             Effect::Remember(remembered) => self.remember(*remembered),
         }
