@@ -227,6 +227,7 @@ impl Executor<'_> {
                     entry_bytes,
                     time,
                     speculation,
+                    receipt: Vec::new(),
                 }
                 .run(jobs);
             };
@@ -337,6 +338,8 @@ pub(super) struct JobBatch<'a> {
     entry_bytes: usize,
     time: &'a mut u64,
     speculation: &'a mut Speculation,
+    /// Memory for the receipt that is being made.
+    receipt: Vec<u8>,
 }
 
 impl JobBatch<'_> {
@@ -575,7 +578,9 @@ impl JobBatch<'_> {
         }
         let Origin { request_id, author, .. } = head.origin;
         if request_id != 0 {
-            write_batch.annotate(Effect::Receipt { request_id, answers: &T::receipt(unlogged, answer) });
+            self.receipt.clear();
+            T::put_receipt(&mut self.receipt, unlogged, answer);
+            write_batch.annotate(Effect::Receipt { request_id, answers: &self.receipt });
         }
         if author != 0 {
             write_batch.annotate(Effect::Author(author));

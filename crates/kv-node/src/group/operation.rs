@@ -5,8 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use kv_protocol::command::program::encode_answers;
+use kv_protocol::command::program::put_answers;
 use kv_protocol::command::reply::Types;
 use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
 use kv_protocol::command::{Call, Command, Error, Outcome, Program, Refusal, Reply};
@@ -92,10 +91,8 @@ pub trait Operation: Clone + Send + Sync + 'static {
         None
     }
 
-    /// Encodes answers for a [receipt](kv_store::keyspace::receipts).
-    fn receipt(_earlier: &[Answer<Self>], _last: &Answer<Self>) -> Bytes {
-        Bytes::new()
-    }
+    /// Appends answers for a [receipt](kv_store::keyspace::receipts).
+    fn put_receipt(_out: &mut Vec<u8>, _earlier: &[Answer<Self>], _last: &Answer<Self>) {}
 
     /// How many of the first operations of a batch with these needs may take one way together; at
     /// least one.
@@ -255,9 +252,9 @@ impl Operation for Program {
         group.read_once(batch, &mut group.read_context(false, options), now, options)
     }
 
-    fn receipt(earlier: &[Answer<Program>], last: &Answer<Program>) -> Bytes {
+    fn put_receipt(out: &mut Vec<u8>, earlier: &[Answer<Program>], last: &Answer<Program>) {
         if earlier.is_empty() && Program::answer_bytes(last) <= RECEIPT_BYTES.get() {
-            return encode_answers(std::slice::from_ref(last), Types::All);
+            return put_answers(out, std::slice::from_ref(last), Types::All);
         }
         let mut room = RECEIPT_BYTES.get();
         let kept = |answer: &Answer<Program>| match room.checked_sub(Program::answer_bytes(answer)) {
@@ -270,7 +267,7 @@ impl Operation for Program {
         // The write first: it must not be repeated.
         let mut answers: Vec<_> = earlier.iter().chain([last]).rev().map(kept).collect();
         answers.reverse();
-        encode_answers(&answers, Types::All)
+        put_answers(out, &answers, Types::All);
     }
 
     #[inline]

@@ -16,7 +16,7 @@ pub const MAX_CALLS: usize = 1 << 20;
 pub const MAX_SHORT_CALLS: usize = 64 << 10;
 
 /// Most words of one command.
-const MAX_WORDS: usize = 1 << 20;
+pub(super) const MAX_WORDS: usize = 1 << 20;
 
 /// One command: its name and arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]

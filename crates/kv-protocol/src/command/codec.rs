@@ -264,9 +264,7 @@ impl Reader {
         limit: usize,
         item: impl Fn(&mut Reader) -> Result<T, DecodeError>,
     ) -> Result<Vec<T>, DecodeError> {
-        let count = self.length("count", limit)?;
-        // Every item takes at least one byte: a count beyond the bytes that are left is a lie.
-        self.need(count)?;
+        let count = self.count(limit)?;
         let mut items = Vec::with_capacity(count.min(1024));
         for _ in 0..count {
             items.push(item(self)?);
@@ -290,6 +288,23 @@ impl Reader {
 
     fn length(&mut self, what: &'static str, limit: usize) -> Result<usize, DecodeError> {
         self.advance(|rest| take_length(rest, what, limit))
+    }
+
+    /// Takes the count of a list, which is at most `limit`.
+    #[inline]
+    pub(super) fn count(&mut self, limit: usize) -> Result<usize, DecodeError> {
+        let count = self.length("count", limit)?;
+        // Every item takes at least one byte: a count beyond the bytes that are left is a lie.
+        self.need(count).map(|()| count)
+    }
+
+    /// Moves past what [`Reader::bytes`] would take, and returns its length.
+    #[inline]
+    pub(super) fn skip(&mut self, what: &'static str, limit: usize) -> Result<usize, DecodeError> {
+        let length = self.length(what, limit)?;
+        self.need(length)?;
+        self.bytes.advance(length);
+        Ok(length)
     }
 
     /// Moves past the bytes that `take` removes from a slice.

@@ -42,6 +42,7 @@ pub mod edit;
 pub mod error;
 
 pub mod events;
+pub(crate) mod forwarded;
 
 pub mod load;
 

@@ -55,7 +55,9 @@ pub(crate) const MAX_WATCHED: usize = 1 << 20;
 /// First byte of an entry with a time.
 const STAMPED: u8 = 2;
 
-/// Tag of [`Program::Limited`].
+/// The tags of programs.
+pub(super) const SINGLE: u8 = 1;
+pub(super) const TRANSACTION: u8 = 2;
 const LIMITED: u8 = 4;
 
 /// Commands that are executed as one. Nothing else happens between them.
@@ -232,11 +234,11 @@ impl Program {
     fn put(&self, out: &mut Vec<u8>) {
         match self {
             Program::Single(call) => {
-                out.push(1);
+                out.push(SINGLE);
                 call.put(out);
             }
             Program::Received(received) => {
-                out.push(1);
+                out.push(SINGLE);
                 received.put(out);
             }
             Program::Transaction { watched, calls } => {
@@ -260,7 +262,12 @@ impl Program {
     }
 
     fn take(reader: &mut Reader) -> Result<Program, DecodeError> {
-        match reader.byte()? {
+        let tag = reader.byte()?;
+        Program::take_tagged(reader, tag)
+    }
+
+    pub(super) fn take_tagged(reader: &mut Reader, tag: u8) -> Result<Program, DecodeError> {
+        match tag {
             LIMITED => {
                 let user = reader.bytes("user", MAX_VALUE_BYTES)?;
                 let tag = reader.byte()?;
@@ -272,15 +279,9 @@ impl Program {
 
     fn take_plain(reader: &mut Reader, tag: u8) -> Result<Program, DecodeError> {
         Ok(match tag {
-            1 => Program::Single(Call::take(reader)?),
-            2 => Program::Transaction {
-                watched: reader.list(MAX_WATCHED, |reader| {
-                    Ok(Watched {
-                        database: take_database(reader)?,
-                        key: reader.bytes("key", MAX_KEY_BYTES)?,
-                        revision: reader.varint()?,
-                    })
-                })?,
+            SINGLE => Program::Single(Call::take(reader)?),
+            TRANSACTION => Program::Transaction {
+                watched: take_watched(reader)?,
                 calls: reader.list(MAX_CALLS, Call::take)?,
             },
             3 => Program::Choice(Choice::take(reader)?),
@@ -289,8 +290,18 @@ impl Program {
     }
 }
 
+pub(super) fn take_watched(reader: &mut Reader) -> Result<Vec<Watched>, DecodeError> {
+    reader.list(MAX_WATCHED, |reader| {
+        Ok(Watched {
+            database: take_database(reader)?,
+            key: reader.bytes("key", MAX_KEY_BYTES)?,
+            revision: reader.varint()?,
+        })
+    })
+}
+
 fn put_transaction_head(out: &mut Vec<u8>, watched: &[Watched], commands: usize) {
-    out.push(2);
+    out.push(TRANSACTION);
     put_varint(out, watched.len() as u64);
     for Watched { database, key, revision } in watched {
         out.push(*database);
@@ -355,20 +366,26 @@ pub fn decode_replies_with(bytes: Bytes, types: Types) -> Result<Vec<Reply>, Dec
 /// The binary form of what a node answers to programs.
 pub fn encode_answers(answers: &[Result<Reply, Error>], types: Types) -> Bytes {
     let mut out = Vec::new();
-    put_varint(&mut out, answers.len() as u64);
+    put_answers(&mut out, answers, types);
+    Bytes::from(out)
+}
+
+/// Appends what [`encode_answers`] returns.
+#[doc(hidden)]
+pub fn put_answers(out: &mut Vec<u8>, answers: &[Result<Reply, Error>], types: Types) {
+    put_varint(out, answers.len() as u64);
     for answer in answers {
         match answer {
             Ok(reply) => {
                 out.push(1);
-                reply.put(&mut out, types);
+                reply.put(out, types);
             }
             Err(error) => {
                 out.push(0);
-                put_answer(&mut out, &Err(error.clone()));
+                put_answer(out, &Err(error.clone()));
             }
         }
     }
-    Bytes::from(out)
 }
 
 /// Reads what [`encode_answers`] wrote.

@@ -1,5 +1,5 @@
-//! `Queued`: the transaction of a Redis client on its way from its connection to the executor. Its
-//! commands are [`Received`], so no step of that way looks them up or copies them.
+//! `Queued`: a transaction on its way from a connection to the executor. Its commands are
+//! [`Received`], so no step of that way looks them up or copies them.
 
 use std::sync::OnceLock;
 

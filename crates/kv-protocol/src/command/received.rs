@@ -12,7 +12,7 @@ use super::position;
 use super::span::Span;
 use super::write::Limits;
 
-/// The requests of one read of a connection.
+/// The requests of one read of a connection, or of one call to the peer port.
 #[derive(Debug, Default)]
 pub struct Input {
     pub bytes: Bytes,
@@ -23,7 +23,7 @@ pub struct Input {
 /// An [`Input`] that the connection shares with the commands that are being executed.
 pub type SharedInput = BulkArc<Input>;
 
-/// A request of an [`Input`] whose subcommand and arity the connection has checked.
+/// A request of an [`Input`] whose subcommand and arity are checked.
 #[derive(Clone, Copy, Debug)]
 pub struct Checked {
     /// Indices of [`Input::spans`].
@@ -43,12 +43,18 @@ impl Flags {
     const HAS_KEY: u8 = 1;
     const WRITES: u8 = 2;
     const LUA: u8 = 4;
+    const FAST: u8 = 8;
 
     /// With `has_key`, the first argument is a key.
     #[inline]
-    pub fn new(has_key: bool, writes: bool, needs_lua: bool) -> Flags {
+    pub fn new(has_key: bool, writes: bool, needs_lua: bool, is_fast: bool) -> Flags {
         let bit = |is_set, bit| if is_set { bit } else { 0 };
-        Flags(bit(has_key, Flags::HAS_KEY) | bit(writes, Flags::WRITES) | bit(needs_lua, Flags::LUA))
+        Flags(
+            bit(has_key, Flags::HAS_KEY)
+                | bit(writes, Flags::WRITES)
+                | bit(needs_lua, Flags::LUA)
+                | bit(is_fast, Flags::FAST),
+        )
     }
 }
 
@@ -58,6 +64,14 @@ pub struct Received {
     input: SharedInput,
     command: Checked,
     call: OnceLock<Box<Call>>,
+}
+
+impl Input {
+    /// Returns the command whose words have these indices.
+    pub(super) fn call(&self, words: Span, database: u8) -> Call {
+        let words = self.spans[words.range()].iter().map(|span| self.bytes.slice(span.range()));
+        Call { database, words: words.collect() }
+    }
 }
 
 impl Checked {
@@ -95,6 +109,11 @@ impl Checked {
     #[inline]
     pub fn needs_lua(&self) -> bool {
         self.flags.0 & Flags::LUA != 0
+    }
+
+    #[inline]
+    pub fn is_fast(&self) -> bool {
+        self.flags.0 & Flags::FAST != 0
     }
 
     /// The [hash](position::hash) of its first argument, if that is a key.
@@ -159,8 +178,7 @@ impl Received {
     }
 
     pub(super) fn to_call(&self) -> Call {
-        let words = self.spans().iter().map(|span| self.input.bytes.slice(span.range()));
-        Call { database: self.database, words: words.collect() }
+        self.input.call(self.command.words, self.database)
     }
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {

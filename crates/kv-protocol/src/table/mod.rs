@@ -5,6 +5,7 @@
 //! rows, and a node does not execute a command while the two differ.
 
 pub mod flags;
+mod forwarded;
 #[rustfmt::skip]
 mod generated;
 pub mod keys;
@@ -17,6 +18,7 @@ use std::sync::LazyLock;
 
 pub use crate::command::error::CROSS_SLOT;
 use flags::MISSING;
+pub use forwarded::receive_programs;
 pub use needs::{Needs, needs, only_reads, runs_lua, runs_scripts};
 pub use routes::Route;
 pub use signature::Signature;

@@ -1,6 +1,6 @@
 //! What a program needs of the node that executes it, whatever the state.
 
-use super::flags::LUA;
+use super::flags::{FAST, LUA};
 use super::{AsWords, Signature, find, signatures};
 use crate::command::program::{Call, MAX_SHORT_CALLS, Program};
 use crate::command::received::{Checked, Flags};
@@ -86,7 +86,7 @@ impl Signature {
     /// What its [`Checked`] requests carry along.
     #[inline]
     pub fn request_flags(&self) -> Flags {
-        Flags::new(self.begins_with_key(), self.writes(), self.has(LUA))
+        Flags::new(self.begins_with_key(), self.writes(), self.has(LUA), self.has(FAST))
     }
 
     /// See [`runs_scripts`].

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::flags::{FLAG_NAMES, OTHER_DATABASE, READONLY, category};
+use super::flags::{FLAG_NAMES, MISSING, OTHER_DATABASE, READONLY, category};
 use super::keys::{KeySpec, Positions};
 use super::{AsWords, Behind, find, signatures};
 use crate::command::Program;
@@ -60,6 +60,12 @@ impl Signature {
     /// Whether it is in an ACL category.
     pub fn is_in(&self, name: &str) -> bool {
         category(name).is_some_and(|bit| self.categories & bit != 0)
+    }
+
+    /// Whether a request for which this row was [found](find) names no subcommand that is here.
+    #[inline]
+    pub fn lacks_subcommand(&self, words: &impl AsWords) -> bool {
+        self.has(MISSING) || (!self.subcommands.is_empty() && words.count() > 1)
     }
 
     /// Whether a request of `words` words fits its arity.

@@ -142,12 +142,6 @@ impl Spec {
         format!("{} {}", self.name.to_ascii_uppercase().replace('|', " "), self.syntax).trim_end().to_owned()
     }
 
-    /// Whether a request for which this row was [found](find) names no subcommand that is here.
-    #[inline]
-    pub fn lacks_subcommand(&self, words: &impl AsWords) -> bool {
-        self.has(MISSING) || (!self.subcommands.is_empty() && words.count() > 1)
-    }
-
     /// Checks the subcommand and the number of words of a request for which this row was found.
     #[inline]
     pub fn check(&self, words: &impl AsWords) -> Result<()> {

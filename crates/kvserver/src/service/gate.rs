@@ -18,7 +18,7 @@ use fiber_runtime::time;
 use kv_archive::calls;
 use kv_node::auth::users::Auth;
 use kv_process::metrics::{Counter, Registry};
-use kv_protocol::command::Call;
+use kv_protocol::command::{Call, Program};
 use kv_protocol::throttle::Throttle;
 use kv_protocol::wire::{is_refusal, login};
 use kv_store::acl::Directory;
@@ -164,6 +164,13 @@ fn admit(auth: &Auth, users: &Directory, claim: &Claim) -> Result<Rights, Status
 /// and again by the leader with that node as the caller.
 pub(crate) fn audit(cx: &CallContext, action: std::fmt::Arguments<'_>) {
     tracing::info!(caller = %Caller(cx), "{action}");
+}
+
+/// Calls [`audit_users`] for the commands of a program, and allocates nothing for ordinary ones.
+pub(super) fn audit_program(cx: &CallContext, program: &Program) {
+    if program.received().is_none_or(|all| all.iter().any(|it| it.words().any(|word| word == USERS))) {
+        audit_users(cx, program.calls());
+    }
 }
 
 /// Logs commands that may write the users. `kvctl unlock` is such a command.

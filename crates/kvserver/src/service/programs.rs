@@ -1,11 +1,12 @@
 //! The serving side of `KvProgram`.
 
 use fiber_rpc::typed::TypedOutgoing;
-use fiber_rpc::{CallContext, Status};
+use fiber_rpc::{CallContext, Dispatch, Status};
 use kv_node::group::RequestOptions;
 use kv_protocol::command::program::{decode_programs, encode_answers};
 use kv_protocol::command::reply::Types;
 use kv_protocol::command::{Error, Origin, Refusal};
+use kv_protocol::table::receive_programs;
 use kv_protocol::wire::programs::{START_BY, TYPED};
 use kv_protocol::wire::proto::{ExecuteRequest, ExecuteResponse};
 use kv_protocol::wire::tag;
@@ -19,7 +20,18 @@ use super::{gate, proto};
 /// Bytes of replies in one message.
 const PART_BYTES: usize = 512 << 10;
 
+/// Programs of this size are decoded on another thread: the Raft owner may share this worker.
+const OFFLOADED_BYTES: usize = 2 << 20;
+
+/// With this number of ready fibers, a worker lets others take the calls of its connections.
+const BUSY_FIBERS: usize = 4;
+
 impl proto::KvProgram for KvService {
+    fn dispatch(&self, _: &str) -> Dispatch {
+        // To wake another worker takes longer than to pass a job to the executor.
+        if fiber_runtime::ready_fibers() < BUSY_FIBERS { Dispatch::Local } else { Dispatch::Fiber }
+    }
+
     fn run(
         &self,
         cx: &CallContext,
@@ -28,13 +40,19 @@ impl proto::KvProgram for KvService {
     ) -> Result<(), Status> {
         let account = self.group.store.budget.client();
         let _request = account.charge(Part::Requests).of(request.batch.len());
-        let mut programs = decode_programs(request.batch.clone())
+        let rights = gate::rights(&self.auth, cx)?;
+        // The check of rights needs `Call`s, and both forms together would take more memory.
+        let decoder = if rights.is_some() { decode_programs } else { receive_programs };
+        let decode = || decoder(request.batch.clone());
+        let decoded =
+            if request.batch.len() < OFFLOADED_BYTES { decode() } else { fiber_runtime::offload(decode) };
+        let mut programs = decoded
             .map_err(|error| Status::invalid_argument(format!("the programs cannot be decoded: {error}")))?;
-        if let Some(rights) = gate::rights(&self.auth, cx)? {
+        if let Some(rights) = rights {
             let limited = programs.into_iter().map(|program| rights.limit(program));
             programs = limited.collect::<Result<_, _>>().map_err(gate::denied)?;
         }
-        programs.iter().for_each(|program| gate::audit_users(cx, program.calls()));
+        programs.iter().for_each(|program| gate::audit_program(cx, program));
         let origin = origin(cx);
         let clock = &self.tick_clock;
         let start_by: Option<u64> = tag(cx, START_BY);
