@@ -46,13 +46,19 @@ unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: both take any size, and the alignment of a layout is a power of two.
-        unsafe {
+        let block: *mut u8 = unsafe {
             if layout.align() <= WORD_BYTES {
                 sys::mi_malloc(layout.size()).cast()
             } else {
                 sys::mi_malloc_aligned(layout.size(), layout.align()).cast()
             }
+        };
+        #[cfg(target_arch = "x86_64")]
+        if !block.is_null() && layout.size() >= WORD_BYTES {
+            // SAFETY: the block is live, and has a word.
+            unsafe { prefetch_next(block) };
         }
+        block
     }
 
     #[inline]
@@ -71,6 +77,29 @@ unsafe impl GlobalAlloc for Allocator {
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         // SAFETY: the caller passes a live block of this allocator, with its layout.
         unsafe { sys::mi_realloc_aligned(block.cast(), size, layout.align()).cast() }
+    }
+}
+
+/// Loads the block that the next allocation of the same size will get into the CPU's cache.
+///
+/// mimalloc reuses a freed block only after all other free blocks of its area, so that block has
+/// mostly left the cache. A new block still begins with its link in the list of free blocks. If it
+/// does not, the prefetch has no effect.
+///
+/// # Safety
+/// The first word of `block` can be read. It need not be initialised.
+#[cfg(target_arch = "x86_64")]
+#[inline(always)]
+unsafe fn prefetch_next(block: *const u8) {
+    // SAFETY: the word never becomes a value of Rust, and a prefetch of any address does not fault.
+    unsafe {
+        std::arch::asm!(
+            "mov {next}, [{block}]",
+            "prefetcht0 [{next}]",
+            block = in(reg) block,
+            next = lateout(reg) _,
+            options(nostack, readonly, preserves_flags),
+        );
     }
 }
 
