@@ -72,6 +72,6 @@ impl StoredSettings {
         let forwarding =
             if self.config.settings.forward { Forwarding::ThroughOthers } else { Forwarding::Off };
         let options = RequestOptions { forwarding, ..RequestOptions::until(deadline) };
-        self.shards.run(&[program], options, Port::Plain).remove(0)
+        self.shards.run(&[program], &options, Port::Plain).remove(0)
     }
 }

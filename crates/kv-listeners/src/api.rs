@@ -31,8 +31,8 @@ use raft_core::replica::Loading;
 
 /// A node as its listeners see it. It dereferences to the calls that every node answers.
 pub struct NodeApi {
-    serve: Arc<dyn Serve>,
-    cluster: Option<Arc<dyn Cluster>>,
+    serve: Box<dyn Serve>,
+    cluster: Option<Box<dyn Cluster>>,
 }
 
 /// The calls that every node answers.
@@ -42,7 +42,7 @@ pub trait Serve: Execute + Status + Send + Sync {}
 pub trait Execute {
     /// Executes the first programs of a batch in order, at least one. The others are not started.
     /// After a [transient](Error::is_transient) error, all that follow are answered as skipped.
-    fn run(&self, programs: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>>;
+    fn run(&self, programs: &[Program], options: &RequestOptions, port: Port) -> Vec<Answer<Program>>;
 
     /// As [`Execute::run`], for the requests that 0.1.0 understands.
     fn execute(&self, batch: &[Request], options: RequestOptions) -> Vec<Answer<Request>>;
@@ -284,7 +284,7 @@ impl Deref for NodeApi {
 }
 
 impl NodeApi {
-    pub fn new(serve: Arc<dyn Serve>, cluster: Option<Arc<dyn Cluster>>) -> Arc<NodeApi> {
+    pub fn new(serve: Box<dyn Serve>, cluster: Option<Box<dyn Cluster>>) -> Arc<NodeApi> {
         Arc::new(NodeApi { serve, cluster })
     }
 
@@ -310,7 +310,7 @@ impl NodeApi {
 
     pub fn run_one(&self, program: Program, deadline: Instant) -> Answer<Program> {
         let options = self.options(deadline, usize::MAX, ReadMode::Configured);
-        self.run(&[program], options, Port::Plain).pop().expect("each program has an answer")
+        self.run(&[program], &options, Port::Plain).pop().expect("each program has an answer")
     }
 
     /// `None` in a cluster without shards.

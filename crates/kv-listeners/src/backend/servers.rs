@@ -28,7 +28,7 @@ impl resp::Server {
         backend: Arc<dyn Backend>,
         metrics: &Registry,
     ) -> io::Result<resp::Server> {
-        resp::Server::open(address, config, NodeApi::new(Arc::new(Adapter(backend)), None), metrics)
+        resp::Server::open(address, config, NodeApi::new(Box::new(Adapter(backend)), None), metrics)
     }
 }
 
@@ -44,7 +44,7 @@ impl http::Server {
         backend: Arc<dyn Backend>,
         metrics: &Registry,
     ) -> io::Result<http::Server> {
-        http::Server::open(address, config, NodeApi::new(Arc::new(Adapter(backend)), None), metrics)
+        http::Server::open(address, config, NodeApi::new(Box::new(Adapter(backend)), None), metrics)
     }
 }
 
@@ -53,7 +53,7 @@ struct Adapter(Arc<dyn Backend>);
 impl Serve for Adapter {}
 
 impl Execute for Adapter {
-    fn run(&self, programs: &[Program], options: RequestOptions, _: Port) -> Vec<Answer<Program>> {
+    fn run(&self, programs: &[Program], &options: &RequestOptions, _: Port) -> Vec<Answer<Program>> {
         let programs: Vec<Program> = programs.iter().map(Program::to_public).collect();
         convert(self.0.run(&programs, options.deadline, options.reply_bytes, options.read_mode))
     }

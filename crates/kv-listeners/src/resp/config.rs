@@ -86,7 +86,8 @@ impl Timeouts {
     /// The time for a batch.
     #[inline]
     pub(super) fn request(&self) -> Duration {
-        self.request + self.node.round_trip() * 24
+        let round_trip = self.node.round_trip();
+        if round_trip.is_zero() { self.request } else { self.request + round_trip * 24 }
     }
 
     /// The time that a subscriber waits for another shard.

@@ -1,7 +1,7 @@
 //! One client: read, decode, execute as one batch, send.
 //!
-//! This file has the loop and the reads. `permit` checks what a client may do, `execute` turns the
-//! requests of a read into replies, and `send` brings these to the client.
+//! This file has the loop. `read` takes input, `permit` checks what a client may do, `execute`
+//! turns the requests of a read into replies, and `send` brings these to the client.
 //!
 //! The fiber does one thing at a time. Only when the client does not take its replies, a
 //! [`Backlog`] sends them and reads on meanwhile.
@@ -17,6 +17,7 @@ mod memory;
 
 mod moves;
 mod plan;
+mod read;
 mod replicate;
 mod replies;
 mod resend;
@@ -29,14 +30,13 @@ mod wait;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::{Bytes, BytesMut};
-use fiber_runtime::time;
+use bytes::BytesMut;
 use kv_node::shards::Port;
 use kv_process::net::stream::Stream;
 use kv_process::runtime::placement::{Placement, Seat};
 
 use super::access::{self, Login};
-use super::backlog::{self, Backlog};
+use super::backlog::Backlog;
 use super::client::Client;
 use super::decode::{Batch, Decoder};
 use super::encode::Output;
@@ -50,27 +50,14 @@ use moves::Exit;
 /// Bytes of the first read, and of reads from a client that sends little.
 const MIN_READ: usize = 4 * 1024;
 
-/// The largest read that is copied, into a buffer of at least [`MIN_BUFFER`] bytes. Such reads then
-/// seldom have to reclaim the buffer.
-const COPIED_BYTES: usize = 1024;
-const MIN_BUFFER: usize = 512;
-
 /// Bytes of the first read of a batch from a client that sends much.
 const MAX_READ: usize = 256 * 1024;
 
 /// The most bytes that a batch takes from the socket. The rest waits for the next batch.
 const BATCH_BYTES: usize = 2 * 1024 * 1024;
 
-/// Bytes that are reserved for an argument before they come. Memory that is not written to takes no
-/// room.
-const RESERVED: usize = 1024 * 1024;
-
 /// A batch that took more input than this gives the buffer back instead of keeping it for the next.
 const KEPT_INPUT: usize = 64 * 1024;
-
-/// The amount of input that may have filled the receive window, so that more waits in the client's
-/// kernel.
-const FULL_WINDOW_BYTES: usize = 32 * 1024;
 
 /// Why a connection ends before the client wants it to. The client gets no error: the socket is
 /// gone or the time is over.
@@ -142,7 +129,7 @@ struct ClientConnection<'a> {
     decoder: Decoder,
     buffer: BytesMut,
     read_bytes: usize,
-    /// The last read has brought at most [`COPIED_BYTES`].
+    /// The last read was short enough to be copied.
     was_short: bool,
     /// The memory of a read of [`MIN_READ`] bytes, and that of the last plan.
     short_read: Vec<u8>,
@@ -287,89 +274,6 @@ impl ClientConnection<'_> {
         if self.backlog.is_none() {
             self.connection.end();
         }
-    }
-
-    /// Waits for input, and takes all that has arrived: each batch costs a commit. A request that
-    /// has begun must go on, an idle client may take the configured time.
-    fn read(&mut self) -> Result<(), Disconnected> {
-        self.session.pipeline.renew();
-        let before = self.buffer.len();
-        if let Some(backlog) = &self.backlog {
-            match backlog.next(&mut self.buffer, self.server.budget.batch_bytes(BATCH_BYTES)) {
-                Ok(backlog::Next::Input) => return Ok(()),
-                Ok(backlog::Next::Drained) => {}
-                Err(end) => return self.give_up(end),
-            }
-            self.backlog.take().expect("it is there").finish(&mut self.buffer);
-            self.pause();
-        }
-        self.end_failure();
-        if self.buffer.len() > before {
-            return Ok(());
-        }
-        let config = &self.server.config;
-        let deadline = if self.buffer.is_empty() && !self.decoder.is_in_request() {
-            self.partial = None;
-            let only_listens = self.is_monitoring || self.session.is_subscribed;
-            let timeout = if only_listens { None } else { config.idle_timeout };
-            timeout.map(|timeout| time::now() + timeout)
-        } else {
-            let arrived = self.buffer.len();
-            let (since, bytes) = *self.partial.get_or_insert_with(|| (time::now(), arrived));
-            Some(since + config.partial_timeout + config.at_lowest_rate(bytes))
-        };
-        self.stream.set_read_deadline(deadline);
-        // A read into a `Vec` needs no zeros there first. An unshared buffer keeps its memory when
-        // it becomes one, but for a short read that costs more than a copy.
-        let is_short = self.was_short
-            && self.buffer.is_empty()
-            && self.read_bytes == MIN_READ
-            && self.buffer.capacity() <= MIN_READ;
-        let mut buffer = if is_short {
-            std::mem::take(&mut self.short_read)
-        } else {
-            Vec::from(std::mem::take(&mut self.buffer))
-        };
-        let before = buffer.len();
-        let mut room = self.read_bytes;
-        let announced = self.decoder.announced(before);
-        if announced > 0 {
-            // A buffer that grows in steps would copy a large argument several times. The next
-            // request may begin in the same read.
-            room = room.min(announced + MIN_READ);
-            if buffer.capacity() < before + room {
-                buffer.reserve((announced.min(RESERVED.max(before)) + MIN_READ).max(room));
-            }
-        }
-        let read = self.stream.read_append(&mut buffer, room);
-        let Ok(read @ 1..) = read else { return Err(Disconnected) };
-        if read == room {
-            self.read_bytes = (self.read_bytes * 2).min(MAX_READ);
-            if !self.is_stranger() {
-                let rest = self.server.budget.batch_bytes(BATCH_BYTES).saturating_sub(buffer.len());
-                self.stream.append_arrived(&mut buffer, rest);
-            }
-        } else if read < self.read_bytes / 4 {
-            self.read_bytes = (self.read_bytes / 2).max(MIN_READ);
-        }
-        if let Some((_, bytes)) = &mut self.partial {
-            *bytes += buffer.len() - before;
-        }
-        self.was_short = read <= COPIED_BYTES;
-        if is_short && self.was_short && buffer.capacity() <= MIN_READ {
-            if self.buffer.capacity() < buffer.len() {
-                self.buffer.reserve(buffer.len().max(MIN_BUFFER));
-            }
-            self.buffer.extend_from_slice(&buffer);
-            buffer.clear();
-            self.short_read = buffer;
-        } else {
-            self.buffer = Bytes::from(buffer).into();
-            if self.buffer.len() >= FULL_WINDOW_BYTES {
-                self.read_on_after_freeze();
-            }
-        }
-        Ok(())
     }
 
     /// Lets go of a batch, and of the buffer if it was a large one.

@@ -179,6 +179,7 @@ impl Batch {
         }
     }
 
+    #[inline(always)]
     fn forget_requests(&mut self) {
         self.requests.clear();
         self.refusals.clear();
@@ -389,6 +390,7 @@ impl Decoder {
                 start = end;
                 continue;
             }
+            std::hint::cold_path();
             input.spans.truncate(first);
             match self.request(buffer, start) {
                 Ok(true) => {

@@ -246,11 +246,12 @@ impl Output {
     }
 
     /// A bulk string, shared when it is long.
-    #[inline]
+    #[inline(always)]
     pub fn value(&mut self, value: &Bytes) {
-        if value.len() < LARGE_BYTES {
-            return self.bulk(value);
-        }
+        if value.len() < LARGE_BYTES { self.bulk(value) } else { self.share(value) }
+    }
+
+    fn share(&mut self, value: &Bytes) {
         self.header(b'$', value.len());
         self.large.push((self.buffer.len(), value.clone()));
         self.large_bytes += value.len();
@@ -421,6 +422,7 @@ impl Output {
         Ok(())
     }
 
+    #[inline(never)]
     fn send_gathered(&mut self, to: &mut impl Write) -> io::Result<()> {
         let mut pieces: Vec<&[u8]> = Vec::with_capacity(self.large.len() * 2 + 1);
         let mut copied = 0;
@@ -449,13 +451,21 @@ impl Output {
     }
 
     /// Drops what waits and gives back memory that only an unusual batch needed.
+    #[inline]
     pub fn clear(&mut self) {
         self.buffer.clear();
+        self.sent = 0;
+        if self.buffer.capacity() > KEPT_BYTES || !self.errors.is_empty() || !self.large.is_empty() {
+            self.clear_unusual();
+        }
+    }
+
+    #[cold]
+    fn clear_unusual(&mut self) {
         self.buffer.shrink_to(KEPT_BYTES);
         self.errors.iter_mut().for_each(|error| error.offset = None);
         self.large.clear();
         self.large_bytes = 0;
-        self.sent = 0;
     }
 
     #[inline(always)]

@@ -1,6 +1,7 @@
 //! `Statistics`: what the listener counts for `INFO`, `SLOWLOG`, `LATENCY` and the dashboard.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -38,8 +39,8 @@ pub struct Statistics {
     metrics: Arc<Metrics>,
     listener: Arc<Listener<Client>>,
     pub(super) slow: SlowLog,
-    /// When the last fast command in the slow log began and ended.
-    last_wait: Spin<Option<[Instant; 2]>>,
+    /// The times that are near the beginning and the end of the last fast command in the slow log.
+    last_wait: Spin<Option<[Range<Instant>; 2]>>,
     pub(super) latencies: Latencies,
     pub(super) errors: Errors,
     rate: Spin<Rate>,
@@ -105,20 +106,27 @@ impl Statistics {
         self.note_if_slow(connection, spec, || words, took.as_nanos() as u64);
     }
 
+    /// Whether [`Statistics::note_if_slow`] may keep a request that has taken this time.
+    #[inline]
+    pub(super) fn may_be_slow(&self, took_nanos: u64) -> bool {
+        took_nanos / 1000 >= self.settings.get(Setting::SlowThreshold).cast_unsigned()
+            || self.settings.get(Setting::LatencyThreshold) > 0
+    }
+
     /// Notes the wait of a fast command. Returns whether the slow log has that wait already: one
     /// whose beginning and end are closer to these than the threshold of the log.
     #[inline]
-    pub(super) fn repeats_wait(&self, start: Instant, took_nanos: u64) -> bool {
+    pub(super) fn repeats_wait(&self, wait: [Instant; 2], took_nanos: u64) -> bool {
         let threshold_us = self.settings.get(Setting::SlowThreshold).cast_unsigned();
-        if took_nanos / 1000 < threshold_us {
+        if threshold_us == 0 || took_nanos / 1000 < threshold_us {
             return false;
         }
-        let wait = [start, start + Duration::from_nanos(took_nanos)];
-        let is_near = |(a, b): (Instant, Instant)| a.max(b) - a.min(b) < Duration::from_micros(threshold_us);
         self.last_wait.lock(|last| {
-            let repeats = last.is_some_and(|last| last.into_iter().zip(wait).all(is_near));
+            let repeats =
+                last.as_ref().is_some_and(|[start, end]| start.contains(&wait[0]) && end.contains(&wait[1]));
             if !repeats {
-                *last = Some(wait);
+                let threshold = Duration::from_micros(threshold_us);
+                *last = Some(wait.map(|time| time - threshold..time + threshold));
             }
             repeats
         })

@@ -228,14 +228,14 @@ impl Dispatcher {
             let message = "command exceeds the maximum allowed size (max_frame_bytes): use kvctl import";
             return Err(Error::Rejected { message: message.to_owned() });
         }
-        if batch.len() == 1 {
-            return Ok(batch);
-        }
-        let fitting = batch[1..].iter().take(T::MAX_BATCH - 1).take_while(|operation| {
+        let batch = &batch[..batch.len().min(T::MAX_BATCH)];
+        for (count, operation) in (1..).zip(&batch[1..]) {
             bytes += operation.payload_bytes() + 64;
-            bytes <= most && (operation.is_short(&limits) || operation.check(&limits).is_ok())
-        });
-        Ok(&batch[..1 + fitting.count()])
+            if bytes > most || !(operation.is_short(&limits) || operation.check(&limits).is_ok()) {
+                return Ok(&batch[..count]);
+            }
+        }
+        Ok(batch)
     }
 
     /// The first operations of a batch, up to the first one that some member does not understand.

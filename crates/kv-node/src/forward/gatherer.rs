@@ -30,9 +30,8 @@ use std::time::{Duration, Instant};
 use fiber_rpc::trace::TraceContext;
 use fiber_runtime::{Fiber, FiberBuilder, time};
 use kv_process::runtime;
-use kv_protocol::command::{Error, Program, ReadMode, Refusal};
+use kv_protocol::command::{Error, Origin, Program, ReadMode, Refusal};
 use kv_store::redis::Needs;
-use kv_store::redis::spec::FAST;
 use kv_values::budget::{Charge, Part, SMALL_BYTES};
 use kv_values::tunable::Tunable;
 
@@ -43,8 +42,11 @@ use super::leaders::identity;
 use crate::group::{Answer, Forwarding, Group, Operation, Operations, RequestOptions};
 use pace::{MAX_WAIT, Pace};
 
-/// In an idle lane, a shared job begins only if this number of other fibers is ready to run.
+/// Even in an idle lane, a shared job begins if this number of other fibers is ready to run.
 const MIN_READY: Tunable = Tunable::new(3, &[3, 0, 0]);
+
+/// After a job with this number of members, the next one looks for more in any case.
+const CROWD: usize = 8;
 
 /// Few requests arrive at once in the simulator, so there each job stays open for this time.
 const DELAY_MICROS: Tunable = Tunable::new(0, &[0, 2000, 20_000]);
@@ -169,58 +171,87 @@ impl Gatherer {
         &self,
         to: Destination,
         batch: &[Program],
-        mut options: RequestOptions,
+        options: &RequestOptions,
     ) -> Vec<Answer<Program>> {
-        if to == Destination::Own {
-            options.origin.shard =
-                self.group.store.routes().map_or(0, |it| identity(it.own.cluster, it.own.shard));
-        }
         let began = time::recent();
-        let alone = |options| self.dispatcher.execute_at(to, batch, options, began);
-        let Some((kind, bytes)) = classify(batch, &options) else { return alone(options) };
-        let RequestOptions { read_mode, forwarding, origin, .. } = options;
-        let key = Key {
-            gatherer: Arc::as_ptr(&self.identity).addr(),
-            to,
-            shard: origin.shard,
-            kind,
-            read_mode,
-            forwarding,
+        let Some((kind, bytes)) = classify(batch, options) else {
+            return self.run_alone(to, batch, options, began);
         };
+        let shard = self.shard_of(to, options);
+        let RequestOptions { read_mode, forwarding, .. } = *options;
+        let key =
+            Key { gatherer: Arc::as_ptr(&self.identity).addr(), to, shard, kind, read_mode, forwarding };
         let lane = Lane::of(key, self);
         let open = lane.open.borrow().upgrade().filter(|job| job.takes(options.deadline));
         let job = match open {
             Some(job) => job,
-            None if lane.pace.borrow().is_idle(began) && fiber_runtime::ready_fibers() < MIN_READY.get() => {
+            None if lane.is_idle(began) => {
                 let _flight = lane.begin_flight(1);
-                return alone(options);
+                return self.run_alone(to, batch, options, began);
             }
             None => self.open(key, &lane, options),
         };
-        let member = job.add(batch, bytes, origin.client);
+        let member = job.add(batch, bytes, options.origin.client);
         if lane.waits && (job.has_enough() || lane.pace.borrow().is_complete(member + 1)) {
             job.end_wait();
         }
         match job.await_answers(member) {
-            Ok(answers) if answers.iter().all(is_skipped) => {
-                tracing::debug!(
-                    target: "kvserver::forward::gatherer",
-                    "a job has ended before the batch of a client"
-                );
-                options.origin.waited_ms = time::now().saturating_duration_since(began).as_millis() as u32;
-                alone(options)
-            }
+            Ok(answers) if matches!(answers.last(), Some(Ok(_))) => answers,
+            Ok(answers) if answers.iter().all(is_skipped) => self.run_again(key, batch, options, began),
             result => self.dispatcher.complete(to, batch, result),
         }
     }
 
-    /// Begins the open job of a lane, which closes the former one.
+    /// Returns the [shard](Origin::shard) that a batch is meant for.
+    #[inline(always)]
+    fn shard_of(&self, to: Destination, options: &RequestOptions) -> u64 {
+        match to {
+            Destination::Own => {
+                self.group.store.routes().map_or(0, |it| identity(it.own.cluster, it.own.shard))
+            }
+            Destination::Shard(_) => options.origin.shard,
+        }
+    }
+
+    /// Executes a batch as a job of its own.
     #[inline(never)]
-    fn open(&self, key: Key, lane: &Rc<Lane>, options: RequestOptions) -> Rc<SharedJob> {
+    fn run_alone(
+        &self,
+        to: Destination,
+        batch: &[Program],
+        options: &RequestOptions,
+        began: Instant,
+    ) -> Vec<Answer<Program>> {
+        let origin = Origin { shard: self.shard_of(to, options), ..options.origin };
+        self.dispatcher.execute_at(to, batch, RequestOptions { origin, ..*options }, began)
+    }
+
+    /// Executes a batch that its shared job has not begun.
+    #[cold]
+    fn run_again(
+        &self,
+        key: Key,
+        batch: &[Program],
+        options: &RequestOptions,
+        began: Instant,
+    ) -> Vec<Answer<Program>> {
+        tracing::debug!(target: "kvserver::forward::gatherer", "a job has ended before the batch of a client");
+        let waited_ms = time::now().saturating_duration_since(began).as_millis() as u32;
+        let origin = Origin { shard: key.shard, waited_ms, ..options.origin };
+        self.dispatcher.execute_at(key.to, batch, RequestOptions { origin, ..*options }, began)
+    }
+
+    /// Begins the open job of a lane, which closes the former one.
+    #[cold]
+    fn open(&self, key: Key, lane: &Rc<Lane>, options: &RequestOptions) -> Rc<SharedJob> {
         let expected =
             FULL_PROGRAMS.get().min(lane.last_members.get().max(1 + fiber_runtime::ready_fibers()));
         let job = Rc::new(SharedJob {
-            options: RequestOptions { reply_bytes: REPLY_BYTES.get(), ..options },
+            options: RequestOptions {
+                reply_bytes: REPLY_BYTES.get(),
+                origin: Origin { shard: key.shard, ..options.origin },
+                ..*options
+            },
             deadlines: options.deadline..options.deadline + DEADLINE_SLACK,
             opened: time::recent(),
             waiting: RefCell::default(),
@@ -250,7 +281,7 @@ fn classify(batch: &[Program], options: &RequestOptions) -> Option<(Kind, usize)
     if !is_anonymous || !(1..=FULL_PROGRAMS.get()).contains(&batch.len()) {
         return None;
     }
-    let is_fast = |program: &Program| matches!(program, Program::Received(it) if it.signature().has(FAST));
+    let is_fast = |program: &Program| matches!(program, Program::Received(it) if it.is_fast());
     let add =
         |(needs, bytes): (Needs, usize), it: &Program| (needs.with(it.needs()), bytes + it.payload_bytes());
     let (needs, bytes) = batch.iter().fold((Needs::default(), 0), add);
@@ -287,6 +318,18 @@ impl Lane {
             lanes.push((key, Rc::clone(&lane)));
         });
         lane
+    }
+
+    /// Whether a batch that comes at `now` is unlikely to find others to share a job with.
+    fn is_idle(&self, now: Instant) -> bool {
+        self.pace.borrow().is_idle(now)
+            && !self.is_crowded()
+            && fiber_runtime::ready_fibers() < MIN_READY.get()
+    }
+
+    /// Whether the next batch is likely to be the first of many, which are still in their sockets.
+    fn is_crowded(&self) -> bool {
+        self.last_members.get() >= CROWD
     }
 
     fn begin_flight(&self, members: usize) -> Flight<'_> {
@@ -395,6 +438,7 @@ impl Sender {
     fn gather(&self) {
         match DELAY_MICROS.get() {
             0 if matches!(self.key.kind, Kind::Writes | Kind::Scripts) => self.gather_writes(),
+            0 if self.lane.is_crowded() => fiber_runtime::yield_last(),
             // A new fiber starts after a few others. If none of these has joined, the ready fibers
             // have other work, and a read does not wait for them.
             0 if self.members() == 1 => {}
@@ -413,7 +457,7 @@ impl Sender {
             tracing::debug!(target: "kvserver::forward::gatherer", "a job waits for the job before it");
             job.wait(until);
         }
-        let awaited = lane.pace.borrow().awaits_until(self.members());
+        let awaited = lane.pace.borrow().awaits_until(self.members(), job.opened);
         if let Some(expected_by) = awaited.filter(|_| wants_more()) {
             tracing::debug!(
                 target: "kvserver::forward::gatherer",
@@ -462,7 +506,10 @@ impl Sender {
         }
         let mut answers = answers.into_iter();
         for member in self.job.members.borrow_mut().iter_mut() {
-            member.answers = answers.by_ref().take(member.programs).collect();
+            member.answers = match member.programs {
+                1 => answers.next().map_or_else(Vec::new, |only| vec![only]),
+                count => answers.by_ref().take(count).collect(),
+            };
         }
     }
 }

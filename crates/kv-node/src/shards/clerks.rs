@@ -100,7 +100,7 @@ impl ClerkRouter {
         sessions: ShardId,
         options: RequestOptions,
     ) -> Answer<Request> {
-        let run = |call| match self.shards.run(&[Program::Single(call)], options, Port::Plain).remove(0)? {
+        let run = |call| match self.shards.run(&[Program::Single(call)], &options, Port::Plain).remove(0)? {
             Reply::Error(error) => Err(Error::from_reply(&error)),
             reply => Ok(reply),
         };

@@ -97,7 +97,7 @@ const WORD_BYTES: usize = 1 << 20;
 /// The way to the leaders of all shards. It is a trait so that tests can lose and repeat calls.
 pub trait Leaders: Send + Sync {
     /// Has the node's own shard execute the first programs of a batch, at least one.
-    fn run_here(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>>;
+    fn run_here(&self, batch: &[Program], options: &RequestOptions) -> Vec<Answer<Program>>;
 
     /// Has another shard execute the first programs of a batch, at least one.
     fn run_there(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>>;
@@ -149,9 +149,10 @@ impl Shards {
     /// Has the node's own shard execute one program, whatever its keys are.
     #[inline]
     pub fn run_here(&self, program: Program, options: RequestOptions) -> Answer<Program> {
-        self.leaders.run_here(&[program], options).remove(0)
+        self.leaders.run_here(&[program], &options).remove(0)
     }
 
+    #[inline]
     fn routes(&self) -> Option<Arc<Routes>> {
         self.group.store.routes()
     }
@@ -164,7 +165,7 @@ impl Shards {
     #[inline]
     pub fn run_in(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
         if self.is_own(shard) {
-            self.leaders.run_here(batch, options)
+            self.leaders.run_here(batch, &options)
         } else {
             self.leaders.run_there(shard, batch, options)
         }
@@ -244,12 +245,12 @@ fn unexpected(reply: &Reply) -> String {
 }
 
 impl Leaders for Gatherer {
-    fn run_here(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
+    fn run_here(&self, batch: &[Program], options: &RequestOptions) -> Vec<Answer<Program>> {
         self.run(Destination::Own, batch, options)
     }
 
     fn run_there(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
-        self.run(Destination::Shard(shard), batch, options)
+        self.run(Destination::Shard(shard), batch, &options)
     }
 
     fn await_leader(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {

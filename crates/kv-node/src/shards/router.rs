@@ -69,25 +69,47 @@ impl Backoff {
 impl Shards {
     /// Executes the first programs of a batch, at least one: see
     /// `Execute::run`.
-    pub fn run(&self, batch: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
-        let mut backoff = None;
-        while self.routes().is_none() {
-            let mut answers = self.leaders.run_here(batch, options);
-            // The leader is in a shard already, and this node has yet to apply that entry.
+    #[inline]
+    pub fn run(&self, batch: &[Program], options: &RequestOptions, port: Port) -> Vec<Answer<Program>> {
+        if self.routes().is_some() {
+            return self.route(batch, options, port);
+        }
+        let answers = self.leaders.run_here(batch, options);
+        if matches!(answers.last(), Some(Err(_))) {
+            self.follow_redirect(batch, options, port, answers)
+        } else {
+            answers
+        }
+    }
+
+    /// Repeats a batch whose leader is in a shard already, until this node has applied that entry.
+    #[cold]
+    fn follow_redirect(
+        &self,
+        batch: &[Program],
+        options: &RequestOptions,
+        port: Port,
+        mut answers: Vec<Answer<Program>>,
+    ) -> Vec<Answer<Program>> {
+        let mut backoff = Backoff::new(*options);
+        loop {
             let redirected = answers.pop_if(|last| Redirect::of(last).is_some());
             if redirected.is_none() || !answers.is_empty() {
                 return answers;
             }
-            if let Err(error) = backoff.get_or_insert_with(|| Backoff::new(options)).pause_for_client(self) {
+            if let Err(error) = backoff.pause_for_client(self) {
                 return vec![Err(error)];
             }
+            if self.routes().is_some() {
+                return self.route(batch, options, port);
+            }
+            answers = self.leaders.run_here(batch, options);
         }
-        self.route(batch, options, port)
     }
 
     /// Routes and executes the first programs of a batch in a cluster with shards.
     #[inline(never)]
-    fn route(&self, batch: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
+    fn route(&self, batch: &[Program], &options: &RequestOptions, port: Port) -> Vec<Answer<Program>> {
         let mut routes =
             batch.iter().take(MAX_PROGRAMS).map(|program| Route::of(program, port == Port::Plain));
         let slots: Vec<Option<u16>> = match routes.next() {

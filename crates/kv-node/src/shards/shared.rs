@@ -54,7 +54,7 @@ impl Shards {
         if !program.calls().is_empty() && program.calls().iter().all(|it| name(it) == "script|load") {
             return match self.try_in(FIRST_SHARD, program, options) {
                 Err(Error::NotExecuted { .. }) if !self.is_own(FIRST_SHARD) => {
-                    self.leaders.run_here(batch, options).remove(0)
+                    self.leaders.run_here(batch, &options).remove(0)
                 }
                 answer => answer,
             };

@@ -158,7 +158,7 @@ impl Node {
 }
 
 impl Leaders for Node {
-    fn run_here(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
+    fn run_here(&self, batch: &[Program], &options: &RequestOptions) -> Vec<Answer<Program>> {
         self.run_there(self.shard, batch, options)
     }
 
@@ -214,7 +214,7 @@ fn insist(world: &Arc<World>, program: &Program) -> Reply {
     let end = time::now() + Duration::from_secs(60);
     loop {
         let options = RequestOptions::until(time::now() + Duration::from_secs(2));
-        match world.any_node().shards().run(std::slice::from_ref(program), options, Port::Plain).remove(0) {
+        match world.any_node().shards().run(std::slice::from_ref(program), &options, Port::Plain).remove(0) {
             Ok(reply) => return reply,
             Err(error) => assert!(time::now() < end, "{error}"),
         }
@@ -243,7 +243,7 @@ fn send(world: &Arc<World>) {
     world.history.lock().unwrap().extend(plans.iter().map(record));
     let answers = world.any_node().shards().run(
         &batch,
-        RequestOptions::until(began + Duration::from_secs(4)),
+        &RequestOptions::until(began + Duration::from_secs(4)),
         Port::Plain,
     );
     for (record, answer) in world.history.lock().unwrap()[first..].iter_mut().zip(answers) {

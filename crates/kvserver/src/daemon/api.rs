@@ -46,6 +46,7 @@ use kv_values::budget::Budget;
 use raft_core::core::NodeId;
 use raft_core::replica::Loading;
 
+#[derive(Clone)]
 pub(crate) struct Api {
     pub(super) config: Arc<Config>,
     pub(super) cross_slot: Arc<CrossSlotCounters>,
@@ -74,7 +75,7 @@ pub(crate) struct Api {
 impl Serve for Api {}
 
 impl Execute for Api {
-    fn run(&self, programs: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
+    fn run(&self, programs: &[Program], options: &RequestOptions, port: Port) -> Vec<Answer<Program>> {
         self.shards.run(programs, options, port)
     }
 

@@ -312,7 +312,7 @@ impl Node {
 
         // What the listeners serve.
         let raft = LateRaftService::new(&roster);
-        let api = Arc::new(Api {
+        let api = Box::new(Api {
             config: Arc::clone(&config),
             cross_slot: Arc::clone(&cross_slot),
             peers: Arc::clone(&peers),
@@ -408,7 +408,7 @@ impl Node {
             lifecycle,
             rdb_file,
             consistency,
-            api: NodeApi::new(Arc::<Api>::clone(&api), Some(api)),
+            api: NodeApi::new(api.clone(), Some(api)),
             host,
             raft,
             peer_service,

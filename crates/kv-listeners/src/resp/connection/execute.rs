@@ -74,6 +74,7 @@ enum Next {
 
 impl ClientConnection<'_> {
     /// As [`ClientConnection::execute`], in a span if the requests are among those that are traced.
+    #[inline(never)]
     pub(super) fn execute_traced(&mut self, batch: &Batch, traces: &Traces) -> Result<(), Disconnected> {
         let Some(mut span) = traces.begin() else { return self.execute(batch) };
         let name = |words: Arguments<'_>| redis::name_of(words.tail(0).next());
@@ -90,6 +91,7 @@ impl ClientConnection<'_> {
     }
 
     /// Executes the requests of one read and sends their replies.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn execute(&mut self, batch: &Batch) -> Result<(), Disconnected> {
         self.resend.begin_batch(batch.input_bytes() + self.buffer.len());
         self.wait_for_turn()?;
@@ -97,16 +99,35 @@ impl ClientConnection<'_> {
         self.connection.data.note_input(batch.input_bytes());
         let mut planned = self.spare.take().unwrap_or_default();
         planned.programs.reserve(batch.len());
-        if self.session.tracking.is_some()
-            && let Ok(deadline) = self.session.pipeline.deadline(&self.server.timeouts)
-        {
-            if self.session.may_cache(batch) {
-                self.server.registrar.await_acknowledged(deadline);
-            }
-            self.server.registrar.await_invalidations(deadline);
+        if self.session.tracking.is_some() {
+            self.await_invalidations(batch);
         }
         self.hold_pushes(self.session.tracking.is_some());
-        let mut request = self.plan_series(batch, 0, &mut planned);
+        let request = self.plan_series(batch, 0, &mut planned);
+        if request < batch.len() {
+            self.plan_each(batch, request, &mut planned)?;
+        }
+        self.execute_planned(batch, &mut planned, self.session.read_mode)?;
+        if planned.programs.capacity() <= KEPT_REQUESTS {
+            self.spare = Some(planned);
+        }
+        if self.session.tracking.is_some() {
+            self.await_own_invalidations(batch);
+        }
+        self.end_batch(batch);
+        self.send()?;
+        self.hold_pushes(false);
+        Ok(())
+    }
+
+    /// Plans the requests from `request` on, and executes those that later ones depend on.
+    #[inline(never)]
+    fn plan_each(
+        &mut self,
+        batch: &Batch,
+        mut request: usize,
+        planned: &mut Planned,
+    ) -> Result<(), Disconnected> {
         while request < batch.len() && !self.session.quit {
             if self.barrier.is_some() && !shares_barrier(batch.request(request)) {
                 self.end_subscribing();
@@ -115,14 +136,14 @@ impl ClientConnection<'_> {
             if self.server.pause.may_be_on()
                 && let Some(writes) = self.is_paused(batch.request(request))
             {
-                self.execute_planned(batch, &mut planned, read_mode)?;
+                self.execute_planned(batch, planned, read_mode)?;
                 self.wait_for_pause(writes)?;
             }
             if planned.len() > 0 && self.changes_execution(batch.request(request)) {
-                self.execute_planned(batch, &mut planned, read_mode)?;
+                self.execute_planned(batch, planned, read_mode)?;
             }
             let had_tracking = self.session.tracking.is_some();
-            let next = self.plan(batch, request, &mut planned);
+            let next = self.plan(batch, request, planned);
             if self.session.tracking.is_some() && !had_tracking {
                 self.push_queue()?;
                 self.hold_pushes(true);
@@ -132,7 +153,7 @@ impl ClientConnection<'_> {
             let changes_monitoring = self.session.is_monitor != self.is_monitoring;
             let changes_state = changes_replies || changes_reads || changes_monitoring;
             if changes_state || !matches!(next, Next::Request) {
-                self.execute_planned(batch, &mut planned, read_mode)?;
+                self.execute_planned(batch, planned, read_mode)?;
             }
             if !matches!(next, Next::Request | Next::Reply) {
                 self.perform(next, batch.request(request))?;
@@ -145,20 +166,10 @@ impl ClientConnection<'_> {
             }
             request += 1;
             if request < batch.len() && self.last_row.is_some() {
-                request = self.plan_series(batch, request, &mut planned);
+                request = self.plan_series(batch, request, planned);
             }
         }
         self.end_subscribing();
-        self.execute_planned(batch, &mut planned, self.session.read_mode)?;
-        if planned.programs.capacity() <= KEPT_REQUESTS {
-            self.spare = Some(planned);
-        }
-        if self.session.tracking.is_some() {
-            self.await_own_invalidations(batch);
-        }
-        self.end_batch(batch);
-        self.send()?;
-        self.hold_pushes(false);
         Ok(())
     }
 
@@ -224,8 +235,7 @@ impl ClientConnection<'_> {
     fn run_first(&mut self, programs: &[Program], mode: ReadMode) -> Vec<Answer> {
         let mut answers = match self.admit(programs) {
             Ok((count, deadline)) => self.run_admitted(&programs[..count], deadline, mode),
-            Err(error) if self.outage.is_some() => vec![Err(error)],
-            Err(error) => vec![Err(error); programs.len()],
+            Err(error) => return self.refusals(error, programs.len()),
         };
         for (program, answer) in programs.iter().zip(&mut answers) {
             if let Ok(reply @ Reply::Array(_)) = answer {
@@ -233,6 +243,11 @@ impl ClientConnection<'_> {
             }
         }
         answers
+    }
+
+    #[cold]
+    fn refusals(&self, error: Error, programs: usize) -> Vec<Answer> {
+        vec![Err(error); if self.outage.is_some() { 1 } else { programs }]
     }
 
     fn run_admitted(&mut self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Vec<Answer> {
@@ -245,16 +260,21 @@ impl ClientConnection<'_> {
             return answers;
         }
         self.session.note_leaders_reply();
-        let run = |programs: &[Program]| node.run(programs, options, self.port);
         if node.takes_programs() {
-            return run(programs);
+            node.run(programs, &options, self.port)
+        } else {
+            self.run_legacy(programs, &options)
         }
-        std::hint::cold_path();
+    }
+
+    #[cold]
+    fn run_legacy(&self, programs: &[Program], options: &RequestOptions) -> Vec<Answer> {
+        let node = &*self.server.node;
         legacy::run(
             programs,
-            |batch| node.execute(batch, options),
-            |from, limit| node.scan(from, limit, options),
-            run,
+            |batch| node.execute(batch, *options),
+            |from, limit| node.scan(from, limit, *options),
+            |programs| node.run(programs, options, self.port),
         )
     }
 
@@ -284,9 +304,7 @@ impl ClientConnection<'_> {
             }
             answered += self.execute_first(batch, planned, answered, mode)?;
         }
-        Program::drop_all(&mut planned.programs);
-        planned.charges.clear();
-        planned.local_bytes = 0;
+        planned.clear();
         Ok(())
     }
 
@@ -303,7 +321,8 @@ impl ClientConnection<'_> {
         let start = time::recent();
         let answers = &self.run_first(&planned.programs[first..], mode);
         let count = answers.len();
-        let took = Sample::of(time::now().saturating_duration_since(start));
+        let end = time::now();
+        let took = Sample::of(end.saturating_duration_since(start));
         self.server.metrics.duration.add(took, count as u64);
         assert!(
             (1..=planned.len() - first).contains(&count),
@@ -315,8 +334,10 @@ impl ClientConnection<'_> {
         } else {
             self.note_trouble(&planned.programs[first..][..count], answers, start, took);
         }
-        self.note_slow(batch, &planned.steps, start, took);
-        self.encode(batch, &mut planned.steps, answers, took)?;
+        if self.server.statistics.may_be_slow(took.nanos) {
+            self.note_slow(batch, planned, [start, end], took);
+        }
+        self.encode(batch, planned, answers, took)?;
         Ok(count)
     }
 
@@ -339,7 +360,7 @@ impl ClientConnection<'_> {
         let answer = self.admit(&programs).and_then(|(_, deadline)| {
             self.server
                 .node
-                .run(&programs, self.options(deadline, self.session.read_mode), self.port)
+                .run(&programs, &self.options(deadline, self.session.read_mode), self.port)
                 .pop()
                 .expect("each program has an answer")
         });
@@ -439,7 +460,6 @@ impl ClientConnection<'_> {
             let words = batch.request(end);
             let is_next = spec.fits(words.len())
                 && row.name.matches(words.get(0))
-                && !spec.lacks_subcommand(&words)
                 && spec.check_reserved(self.session.database, &words).is_ok()
                 && self.session.login.check(&words).is_ok();
             if !is_next {
@@ -449,13 +469,13 @@ impl ClientConnection<'_> {
             self.add_command(Received::new(input, self.checked(batch, end, row)), planned);
             end += 1;
         }
-        match planned.steps.back_mut() {
+        match planned.steps.last_mut() {
             _ if end == first => return first,
             // It has the last request.
             Some(Step::Node(series)) => series.requests.end = end,
             _ => {
                 let version = self.session.version;
-                planned.steps.push_back(Step::Node(Series {
+                planned.steps.push(Step::Node(Series {
                     transaction: None,
                     version,
                     requests: first..end,
@@ -471,19 +491,37 @@ impl ClientConnection<'_> {
     #[inline(always)]
     fn checked(&self, batch: &Batch, request: usize, Row { spec, flags, has_one_key, .. }: Row) -> Checked {
         let database = self.session.database;
-        let has_one_key = has_one_key || (spec.has(MULTI_SHARD) && batch.request(request).len() == 2);
-        if !has_one_key && let Some(cross_slot) = self.server.node.cluster().map(|it| it.cross_slot()) {
-            cross_slot.note_command(spec, database, batch.request(request), self.port == Port::Plain);
+        if !has_one_key {
+            self.note_keys(spec, batch, request);
         }
         batch.checked(request, spec.id, flags, database)
     }
 
+    /// Counts a request whose keys are in several slots.
+    #[cold]
+    #[inline(never)]
+    fn note_keys(&self, spec: &Spec, batch: &Batch, request: usize) {
+        let words = batch.request(request);
+        let has_one_key = spec.has(MULTI_SHARD) && words.len() == 2;
+        if !has_one_key && let Some(cluster) = self.server.node.cluster() {
+            cluster.cross_slot().note_command(spec, self.session.database, words, self.port == Port::Plain);
+        }
+    }
+
     #[inline(always)]
     fn add_command(&self, command: Received, planned: &mut Planned) {
-        if command.needs_lua() && !self.session.login.is_free() {
-            return planned.programs.push(self.session.login.limit(Program::Received(command)));
-        }
+        let needs_lua = command.needs_lua();
         planned.programs.push(Program::Received(command));
+        if needs_lua && !self.session.login.is_free() {
+            self.limit_last(planned);
+        }
+    }
+
+    /// Gives the script that was planned last the rights of its user.
+    #[cold]
+    fn limit_last(&self, planned: &mut Planned) {
+        let limited = planned.programs.pop().map(|script| self.session.login.limit(script));
+        planned.programs.extend(limited);
     }
 
     /// Answers a request that is not executed.
@@ -551,8 +589,9 @@ impl ClientConnection<'_> {
                     return Next::Block(spec, timeout);
                 }
                 self.add_command(Received::new(batch.input().clone(), command), planned);
-                planned.steps.push_back(step(None));
-                self.last_row = (!spec.has(BLOCKING) && spec.id == spec.command_id).then_some(row);
+                planned.steps.push(step(None));
+                let is_plain = spec.id == spec.command_id && spec.subcommands.is_empty();
+                self.last_row = (is_plain && !spec.has(BLOCKING)).then_some(row);
                 return Next::Request;
             }
             Run::Local(Local::Subscribe(topic)) => return Next::Subscribe(spec, topic),
@@ -587,7 +626,7 @@ impl ClientConnection<'_> {
                         } else if self.server.monitors.are_there() {
                             shown.extend(Line::new(self.session.database, &self.connection.peer, &words));
                         }
-                        planned.steps.push_back(step(Some(Box::new(Transaction { parts, database, shown }))));
+                        planned.steps.push(step(Some(Box::new(Transaction { parts, database, shown }))));
                         return if needs_reply { Next::Reply } else { Next::Request };
                     }
                     Err(error) => error,

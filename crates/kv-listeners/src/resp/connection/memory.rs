@@ -47,6 +47,7 @@ impl ClientConnection<'_> {
     }
 
     /// Charges what the requests so far have left in the session.
+    #[inline(always)]
     pub(super) fn charge_session(&mut self) {
         self.memory.transaction.set(self.session.transaction_bytes());
         self.memory.subscriptions.set(self.session.subscription_bytes);

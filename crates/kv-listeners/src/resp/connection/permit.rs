@@ -18,13 +18,16 @@ use crate::resp::{access, local};
 
 impl ClientConnection<'_> {
     /// Takes over what has changed about the users.
+    #[inline(always)]
     pub(super) fn follow_users(&mut self) -> Result<(), Disconnected> {
         self.has_newest_users = self.server.node.knows_users();
         let changes = if self.has_newest_users { self.server.access.user_changes() } else { None };
         let former_changes = std::mem::replace(&mut self.user_changes, changes);
-        if former_changes == changes && changes.is_some() {
-            return Ok(());
-        }
+        if former_changes == changes && changes.is_some() { Ok(()) } else { self.follow_own_user() }
+    }
+
+    #[cold]
+    fn follow_own_user(&mut self) -> Result<(), Disconnected> {
         let is_there = self.session.login.follow(&self.server.access.users(), self.has_newest_users);
         // Redis ends the connections of a user that is deleted, too.
         if is_there { Ok(()) } else { Err(Disconnected) }
@@ -130,7 +133,7 @@ impl ClientConnection<'_> {
     }
 
     /// If a script runs beyond `busy-reply-threshold`: whether it is a function.
-    #[inline]
+    #[inline(always)]
     fn busy_script(&self) -> Option<bool> {
         let threshold = Some(self.server.settings.get(Setting::BusyThreshold) as u64).filter(|it| *it > 0)?;
         self.server.node.cluster()?.slow_script(Duration::from_millis(threshold))

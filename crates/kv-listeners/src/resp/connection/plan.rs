@@ -1,6 +1,5 @@
 //! `Planned`: the requests of a read in their order, until they have their replies.
 
-use std::collections::VecDeque;
 use std::ops::Range;
 
 use kv_protocol::command::Program;
@@ -30,7 +29,9 @@ pub(super) struct Series {
 /// Requests of a batch that the node executes together.
 #[derive(Default)]
 pub(super) struct Planned {
-    pub(super) steps: VecDeque<Step>,
+    pub(super) steps: Vec<Step>,
+    /// The number of steps whose replies are encoded.
+    pub(super) encoded: usize,
     pub(super) programs: Vec<Program>,
     /// The bytes of the replies that are there already.
     pub(super) local_bytes: usize,
@@ -44,6 +45,16 @@ impl Planned {
         self.programs.len()
     }
 
+    /// Forgets the requests, which have their replies.
+    #[inline]
+    pub(super) fn clear(&mut self) {
+        Program::drop_all(&mut self.programs);
+        self.steps.clear();
+        self.charges.clear();
+        self.encoded = 0;
+        self.local_bytes = 0;
+    }
+
     /// Writes the reply to a request that needs no answer of the node. Before the first request for
     /// the node, it can go where it belongs at once.
     pub(super) fn reply(&mut self, output: &mut Output, write: impl FnOnce(&mut Output)) {
@@ -54,7 +65,7 @@ impl Planned {
         write(&mut aside);
         if !aside.is_empty() {
             self.local_bytes += aside.len();
-            self.steps.push_back(Step::Local(Box::new(aside)));
+            self.steps.push(Step::Local(Box::new(aside)));
         }
     }
 }

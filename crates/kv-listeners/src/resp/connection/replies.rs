@@ -1,6 +1,5 @@
 //! From the answers of the node to the replies of a [plan](super::plan), and their statistics.
 
-use std::collections::VecDeque;
 use std::time::Instant;
 
 use kv_process::metrics::Sample;
@@ -8,7 +7,7 @@ use kv_protocol::command::Reply;
 use kv_store::redis::Spec;
 use kv_store::redis::spec::{FAST, LOOKUP};
 
-use super::plan::{Series, Step};
+use super::plan::{Planned, Series, Step};
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Batch;
 use crate::resp::encode::Version;
@@ -19,11 +18,13 @@ const SEND_BYTES: usize = 1024 * 1024;
 
 impl ClientConnection<'_> {
     /// Keeps the next request in the slow log if its answer has taken long.
-    #[inline]
-    pub(super) fn note_slow(&self, batch: &Batch, steps: &VecDeque<Step>, start: Instant, took: Sample) {
-        let Some(Step::Node(first)) = steps.front() else { return };
+    #[inline(never)]
+    pub(super) fn note_slow(&self, batch: &Batch, planned: &Planned, wait: [Instant; 2], took: Sample) {
+        let Some(Step::Node(first)) = planned.steps.get(planned.encoded) else { return };
+        // Redis does not call these fast, because it may free a large value in them.
+        let is_fast = first.spec.has(FAST) || matches!(first.spec.name, "set" | "setex" | "psetex");
         // Many fast commands that have only waited would push the cause out of the log.
-        if first.spec.has(FAST) && self.server.statistics.repeats_wait(start, took.nanos) {
+        if is_fast && self.server.statistics.repeats_wait(wait, took.nanos) {
             return;
         }
         let words = || batch.request(first.requests.start);
@@ -35,11 +36,11 @@ impl ClientConnection<'_> {
     pub(super) fn encode(
         &mut self,
         batch: &Batch,
-        steps: &mut VecDeque<Step>,
+        planned: &mut Planned,
         mut answers: &[Answer],
         took: Sample,
     ) -> Result<(), Disconnected> {
-        while let Some(step) = steps.front_mut() {
+        for step in &mut planned.steps[planned.encoded..] {
             match step {
                 Step::Local(reply) => {
                     self.output.append(std::mem::take(reply));
@@ -58,14 +59,18 @@ impl ClientConnection<'_> {
                     }
                 }
             }
-            steps.pop_front();
+            planned.encoded += 1;
         }
         Ok(())
     }
 
     #[inline]
     fn send_if_long(&mut self) -> Result<(), Disconnected> {
-        if self.output.len() >= SEND_BYTES { self.send() } else { Ok(()) }
+        if self.output.len() < SEND_BYTES {
+            return Ok(());
+        }
+        std::hint::cold_path();
+        self.send()
     }
 
     /// All workers share the counters, so a series changes each of them once.
@@ -75,6 +80,7 @@ impl ClientConnection<'_> {
         let mut calls = answers.len() as u64;
         metrics.times[spec.command_id].add(took.nanos * calls);
         for answer in answers.iter().filter(|answer| matches!(answer, Ok(Reply::Error(_)) | Err(_))) {
+            std::hint::cold_path();
             if reply::is_refusal(answer) {
                 calls -= 1;
                 latencies.count_rejected(spec);
@@ -104,6 +110,7 @@ impl ClientConnection<'_> {
     fn encode_answer(&mut self, batch: &Batch, series: &mut Series, answer: &Answer, took: Sample) {
         let request = series.requests.next().expect("an answer has its request");
         if let Err(error) = answer {
+            std::hint::cold_path();
             self.server.metrics.note_error(error);
             if let Some(moved) = self.moved(batch.request(request), error) {
                 return self.output.error(&moved);

@@ -14,54 +14,48 @@ use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, known_code};
 use crate::resp::local::Replies;
 use crate::resp::push::queue::{PushHandle, PushQueue};
+use crate::resp::state::ServerState;
 
 impl ClientConnection<'_> {
     /// Sends the replies; what the client does not take at once goes to the backlog.
+    #[inline]
     pub(super) fn send(&mut self) -> Result<(), Disconnected> {
         if self.output.error_count() > 0 {
             self.settle_errors();
         }
-        if self.replies != Replies::Sent {
-            self.output = Output::new();
-            return Ok(());
-        }
-        if let Some(push_handle) = &self.push_handle {
-            push_handle.push(&mut self.output);
-            return Ok(());
-        }
-        if let Some(backlog) = &self.backlog {
-            backlog.push(std::mem::take(&mut self.output));
+        if self.replies != Replies::Sent || self.push_handle.is_some() || self.backlog.is_some() {
+            self.pass_on();
             return Ok(());
         }
         match self.output.send(&mut AtOnce(self.stream)) {
-            Ok(()) if self.stream.has_unsent() && !self.is_stranger() => {
-                self.backlog = Some(Backlog::start(
-                    &self.server.config,
-                    &self.server.metrics,
-                    &self.server.budget,
-                    &self.memory.account,
-                    self.stream,
-                    Output::new(),
-                ));
-                Ok(())
-            }
-            Ok(()) => Ok(()),
-            // Only who has given the password may leave replies here.
-            Err(_) if self.is_stranger() => Err(Disconnected),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                let rest = std::mem::take(&mut self.output);
-                self.backlog = Some(Backlog::start(
-                    &self.server.config,
-                    &self.server.metrics,
-                    &self.server.budget,
-                    &self.memory.account,
-                    self.stream,
-                    rest,
-                ));
-                Ok(())
-            }
-            Err(_) => Err(Disconnected),
+            Ok(()) if !self.stream.has_unsent() => Ok(()),
+            sent => self.begin_backlog(sent),
         }
+    }
+
+    /// Drops the replies, or gives them to the fiber that writes to the socket.
+    #[inline(never)]
+    fn pass_on(&mut self) {
+        if self.replies != Replies::Sent {
+            self.output = Output::new();
+        } else if let Some(push_handle) = &self.push_handle {
+            push_handle.push(&mut self.output);
+        } else if let Some(backlog) = &self.backlog {
+            backlog.push(std::mem::take(&mut self.output));
+        }
+    }
+
+    /// Takes care of what a send has left in the output or in the TLS session.
+    #[cold]
+    fn begin_backlog(&mut self, sent: io::Result<()>) -> Result<(), Disconnected> {
+        // Only who has given the password may leave replies here.
+        if self.is_stranger() || sent.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock) {
+            return sent.map_err(|_| Disconnected);
+        }
+        let ServerState { config, metrics, budget, .. } = &**self.server;
+        let rest = std::mem::take(&mut self.output);
+        self.backlog = Some(Backlog::start(config, metrics, budget, &self.memory.account, self.stream, rest));
+        Ok(())
     }
 
     /// Gives the errors among the replies their final codes, and counts them.

@@ -208,6 +208,16 @@ impl ClientConnection<'_> {
         Ok(())
     }
 
+    /// Waits for the invalidations that a cache must get before the replies to a batch.
+    #[inline(never)]
+    pub(super) fn await_invalidations(&mut self, batch: &Batch) {
+        let Ok(deadline) = self.session.pipeline.deadline(&self.server.timeouts) else { return };
+        if self.session.may_cache(batch) {
+            self.server.registrar.await_acknowledged(deadline);
+        }
+        self.server.registrar.await_invalidations(deadline);
+    }
+
     /// Waits for the invalidations that a batch has caused, so that they leave with its replies.
     #[inline(never)]
     pub(super) fn await_own_invalidations(&self, batch: &Batch) {

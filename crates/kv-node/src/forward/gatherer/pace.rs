@@ -26,17 +26,25 @@ const MAX_PAUSED_JOBS: u32 = 64;
 pub(super) struct Pace {
     /// The jobs that were sent and have not returned.
     in_flight: usize,
-    /// The members that the next job is likely to have, and by when.
-    expected: Option<(usize, Instant)>,
+    guess: Option<Guess>,
     /// The jobs that will not guess, and their number after the last wrong guess.
     paused_jobs: u32,
     last_pause: u32,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Guess {
+    /// The members that the next job is likely to have.
+    members: usize,
+    /// When the last job has returned, and how long its clients are waited for.
+    returned: Instant,
+    wait: Duration,
+}
+
 impl Pace {
     /// Whether a batch that comes at `now` has no reason to wait.
     pub(super) fn is_idle(&self, now: Instant) -> bool {
-        self.in_flight == 0 && self.awaits_until(1).is_none_or(|until| now >= until)
+        self.in_flight == 0 && self.guess.is_none_or(|guess| now >= guess.returned + guess.wait)
     }
 
     pub(super) fn has_flight(&self) -> bool {
@@ -45,19 +53,21 @@ impl Pace {
 
     /// Whether a job with `members` has all clients that are expected.
     pub(super) fn is_complete(&self, members: usize) -> bool {
-        self.expected.is_some_and(|(expected, _)| members >= expected)
+        self.guess.is_some_and(|guess| members >= guess.members)
     }
 
-    /// Returns until when a job with `members` waits for clients that come back.
-    pub(super) fn awaits_until(&self, members: usize) -> Option<Instant> {
-        self.expected.filter(|(expected, _)| members < *expected).map(|(_, until)| until)
+    /// Returns until when a job with `members` waits for clients that come back. The time counts
+    /// from when it was `opened`, because the worker has first sent the replies of the last job.
+    pub(super) fn awaits_until(&self, members: usize, opened: Instant) -> Option<Instant> {
+        let Guess { returned, wait, .. } = self.guess.filter(|guess| members < guess.members)?;
+        Some(opened.clamp(returned, returned + MAX_WAIT) + wait)
     }
 
     /// Notes that a job with `members` is sent.
     pub(super) fn note_sent(&mut self, members: usize) {
         self.in_flight += 1;
-        match self.expected.take() {
-            Some((expected, _)) if members < expected => {
+        match self.guess.take() {
+            Some(guess) if members < guess.members => {
                 self.last_pause = (2 * self.last_pause).clamp(1, MAX_PAUSED_JOBS);
                 self.paused_jobs = self.last_pause;
             }
@@ -75,7 +85,11 @@ impl Pace {
     /// They are waited for no longer than another job would take.
     pub(super) fn expect(&mut self, clients: usize, sent: Instant, now: Instant) {
         let guesses = clients > 1 && self.in_flight == 0 && self.paused_jobs == 0;
-        self.expected = guesses.then(|| (clients.min(MAX_EXPECTED), now + (now - sent).min(MAX_WAIT)));
+        self.guess = guesses.then(|| Guess {
+            members: clients.min(MAX_EXPECTED),
+            returned: now,
+            wait: (now - sent).min(MAX_WAIT),
+        });
     }
 }
 
@@ -105,11 +119,21 @@ mod tests {
         let mut pace = Pace::default();
         let now = Instant::now();
         assert!(round(&mut pace, 4, 4, now));
-        assert_eq!([3, 4].map(|members| pace.awaits_until(members)), [Some(now + FLIGHT), None]);
+        assert_eq!([3, 4].map(|members| pace.awaits_until(members, now)), [Some(now + FLIGHT), None]);
         assert!(pace.is_complete(4) && !pace.is_complete(3) && pace.is_idle(now + FLIGHT));
         pace.expect(1000, now, now + 50 * MAX_WAIT);
-        assert_eq!(pace.awaits_until(1), Some(now + 51 * MAX_WAIT));
+        assert_eq!(pace.awaits_until(1, now), Some(now + 51 * MAX_WAIT));
         assert!(pace.is_complete(MAX_EXPECTED));
+    }
+
+    #[test]
+    fn the_time_of_the_replies_is_no_part_of_the_wait_but_a_late_client_does_not_wait() {
+        let mut pace = Pace::default();
+        let now = Instant::now();
+        assert!(round(&mut pace, 20, 20, now));
+        assert_eq!(pace.awaits_until(1, now + 2 * FLIGHT), Some(now + 3 * FLIGHT));
+        let late = now + 2 * MAX_WAIT;
+        assert!(pace.awaits_until(1, late) < Some(late));
     }
 
     #[test]

@@ -269,3 +269,20 @@ fn without_a_majority_each_client_gets_an_unknown_outcome_at_its_own_deadline() 
         assert!(waits.iter().all(|wait| wait.abs_diff(waits[0]) < 25 * MILLISECOND), "{waits:?}");
     });
 }
+
+#[test]
+fn writes_that_have_waited_together_leave_one_entry_in_the_slow_log() {
+    scenario(Layout::default(), |cluster| {
+        let leader = cluster.leader(0);
+        for (lines, entries) in [(COMMAND, 1), ("SET {a}# #", 1), (SCRIPT, CLIENTS)] {
+            let mut crowd = Crowd::at(&leader);
+            leader.connect().call("CONFIG SET slowlog-log-slower-than 200000\nSLOWLOG RESET");
+            pace::hold(&leader, Some(|work| *work == Work::Execute));
+            crowd.send(lines, lines);
+            time::sleep(400 * MILLISECOND);
+            pace::hold(&leader, None);
+            crowd.clients.iter_mut().for_each(|(_, client)| assert_eq!(client.reply().error_code(), None));
+            assert_eq!(leader.connect().call("SLOWLOG LEN").number(), entries, "{lines}");
+        }
+    });
+}

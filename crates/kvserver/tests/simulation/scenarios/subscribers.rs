@@ -11,6 +11,7 @@ use super::scenario;
 use crate::client::{Client, Silence};
 use crate::cluster::{Cluster, Layout};
 use crate::machine::Machine;
+use crate::trace;
 
 /// The allowed lag with the default settings, and the time to close the connections.
 const BOUND: Duration = Duration::from_secs(8);
@@ -151,6 +152,30 @@ fn the_invalidation_of_an_own_write_arrives_with_its_reply() {
                     assert_eq!(client.reply().texts(), ["invalidate", "a"]);
                 }
             }
+        }
+    });
+}
+
+#[test]
+fn a_dense_broadcast_waits_a_millisecond_and_a_single_message_does_not() {
+    const WAITS: &str = "a broadcast waits for more messages";
+    scenario(Layout { nodes: 1, ..Layout::default() }, |cluster| {
+        network::set_latency(Duration::ZERO..=Duration::ZERO);
+        let node = cluster.leader(0);
+        let mut subscribers = [(); 16].map(|()| node.connect());
+        subscribers.iter_mut().for_each(|client| drop(client.call("SUBSCRIBE news")));
+        for (messages, waits) in [(1, 0), (2, 1)] {
+            node.connect().call(&format!("MULTI\n{}EXEC", "PUBLISH news text\n".repeat(messages)));
+            let published = time::now();
+            for client in &mut subscribers {
+                (0..messages).for_each(|_| assert_eq!(client.reply().texts(), ["message", "news", "text"]));
+            }
+            let delay = time::now() - published;
+            assert_eq!(trace::count(WAITS), waits);
+            assert!(
+                delay < Duration::from_micros(1000 * waits as u64 + 200),
+                "{messages} messages: {delay:?}"
+            );
         }
     });
 }

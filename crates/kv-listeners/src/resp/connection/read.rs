@@ -1,0 +1,124 @@
+//! Input on its way from the socket to the buffer of a connection.
+
+use bytes::Bytes;
+use fiber_runtime::time;
+
+use super::{BATCH_BYTES, ClientConnection, Disconnected, MAX_READ, MIN_READ};
+use crate::resp::backlog;
+
+/// The largest read that is copied, into a buffer of at least [`MIN_BUFFER`] bytes. Such reads then
+/// seldom have to reclaim the buffer.
+const COPIED_BYTES: usize = 1024;
+const MIN_BUFFER: usize = 512;
+
+/// Bytes that are reserved for an argument before they come. Memory that is not written to takes no
+/// room.
+const RESERVED: usize = 1024 * 1024;
+
+/// The amount of input that may have filled the receive window, so that more waits in the client's
+/// kernel.
+const FULL_WINDOW_BYTES: usize = 32 * 1024;
+
+impl ClientConnection<'_> {
+    /// Waits for input, and takes all that has arrived: each batch costs a commit. A request that
+    /// has begun must go on, an idle client may take the configured time.
+    #[inline]
+    pub(super) fn read(&mut self) -> Result<(), Disconnected> {
+        self.session.pipeline.renew();
+        let before = self.buffer.len();
+        if let Some(backlog) = &self.backlog {
+            match backlog.next(&mut self.buffer, self.server.budget.batch_bytes(BATCH_BYTES)) {
+                Ok(backlog::Next::Input) => return Ok(()),
+                Ok(backlog::Next::Drained) => {}
+                Err(end) => return self.give_up(end),
+            }
+            self.backlog.take().expect("it is there").finish(&mut self.buffer);
+            self.pause();
+        }
+        self.end_failure();
+        if self.buffer.len() > before {
+            return Ok(());
+        }
+        let config = &self.server.config;
+        let deadline = if self.buffer.is_empty() && !self.decoder.is_in_request() {
+            self.partial = None;
+            let only_listens = self.is_monitoring || self.session.is_subscribed;
+            let timeout = if only_listens { None } else { config.idle_timeout };
+            timeout.map(|timeout| time::now() + timeout)
+        } else {
+            let arrived = self.buffer.len();
+            let (since, bytes) = *self.partial.get_or_insert_with(|| (time::now(), arrived));
+            Some(since + config.partial_timeout + config.at_lowest_rate(bytes))
+        };
+        self.stream.set_read_deadline(deadline);
+        let is_short = self.was_short
+            && self.buffer.is_empty()
+            && self.read_bytes == MIN_READ
+            && self.buffer.capacity() <= MIN_READ;
+        if is_short && self.partial.is_none() { self.read_short() } else { self.read_long() }
+    }
+
+    /// Reads into memory of its own, and copies the input if it is short again.
+    #[inline]
+    fn read_short(&mut self) -> Result<(), Disconnected> {
+        let Ok(read @ 1..) = self.stream.read_append(&mut self.short_read, MIN_READ) else {
+            return Err(Disconnected);
+        };
+        if read > COPIED_BYTES || self.short_read.capacity() > MIN_READ {
+            let buffer = std::mem::take(&mut self.short_read);
+            self.take_input(buffer, read, MIN_READ);
+            return Ok(());
+        }
+        if self.buffer.capacity() < read {
+            self.buffer.reserve(read.max(MIN_BUFFER));
+        }
+        self.buffer.extend_from_slice(&self.short_read);
+        self.short_read.clear();
+        Ok(())
+    }
+
+    /// Reads into the buffer itself. A read into a `Vec` needs no zeros there first. An unshared
+    /// buffer keeps its memory when it becomes one, but that costs more than a short copy.
+    #[inline(never)]
+    fn read_long(&mut self) -> Result<(), Disconnected> {
+        let mut buffer = Vec::from(std::mem::take(&mut self.buffer));
+        let before = buffer.len();
+        let mut room = self.read_bytes;
+        let announced = self.decoder.announced(before);
+        if announced > 0 {
+            // A buffer that grows in steps would copy a large argument several times. The next
+            // request may begin in the same read.
+            room = room.min(announced + MIN_READ);
+            if buffer.capacity() < before + room {
+                buffer.reserve((announced.min(RESERVED.max(before)) + MIN_READ).max(room));
+            }
+        }
+        let read = self.stream.read_append(&mut buffer, room);
+        let Ok(read @ 1..) = read else { return Err(Disconnected) };
+        self.take_input(buffer, read, room);
+        Ok(())
+    }
+
+    /// Makes `buffer` the input, after `read` bytes were added to it where there was `room`.
+    #[inline(never)]
+    fn take_input(&mut self, mut buffer: Vec<u8>, read: usize, room: usize) {
+        let before = buffer.len() - read;
+        if read == room {
+            self.read_bytes = (self.read_bytes * 2).min(MAX_READ);
+            if !self.is_stranger() {
+                let rest = self.server.budget.batch_bytes(BATCH_BYTES).saturating_sub(buffer.len());
+                self.stream.append_arrived(&mut buffer, rest);
+            }
+        } else if read < self.read_bytes / 4 {
+            self.read_bytes = (self.read_bytes / 2).max(MIN_READ);
+        }
+        if let Some((_, bytes)) = &mut self.partial {
+            *bytes += buffer.len() - before;
+        }
+        self.was_short = read <= COPIED_BYTES;
+        self.buffer = Bytes::from(buffer).into();
+        if self.buffer.len() >= FULL_WINDOW_BYTES {
+            self.read_on_after_freeze();
+        }
+    }
+}
