@@ -42,13 +42,13 @@ const FIRST_CHUNKS: u64 = 4;
 
 /// The timeout of a chunk doubles when it has passed, up to this factor. Otherwise no chunk would
 /// ever cross a narrow link.
-const MAX_PATIENCE: u32 = 4;
+const MAX_TIMEOUT_FACTOR: u32 = 4;
 
 /// How many chunks may be in flight, and for how long.
 struct Window {
     chunks: u64,
     /// The factor of [`ReplicaConfig::chunk_timeout`].
-    patience: u32,
+    timeout_factor: u32,
     /// The most that the receiver takes.
     limit: u64,
     /// The shortest time that an answer took. What the transport knows may be from before the peer
@@ -59,7 +59,7 @@ struct Window {
 impl Window {
     fn new(chunk_bytes: usize) -> Window {
         let limit = (WINDOW_BYTES / chunk_bytes as u64).clamp(1, MAX_CHUNKS);
-        Window { chunks: limit.min(FIRST_CHUNKS), patience: 1, limit, round_trip: Duration::MAX }
+        Window { chunks: limit.min(FIRST_CHUNKS), timeout_factor: 1, limit, round_trip: Duration::MAX }
     }
 
     /// Allows at most one chunk on a near link, and one more for each millisecond of a round trip.
@@ -68,14 +68,14 @@ impl Window {
         let chunks = if took < timeout / 4 { self.chunks + 1 } else { self.chunks - 1 };
         self.chunks = chunks.clamp(1, self.limit.min(1 + self.round_trip.as_millis() as u64));
         if took < timeout / 4 {
-            self.patience = 1;
+            self.timeout_factor = 1;
         }
     }
 
     fn lost(&mut self, took: Duration, timeout: Duration) {
         self.chunks = 1;
-        if took >= timeout * self.patience {
-            self.patience = MAX_PATIENCE.min(2 * self.patience);
+        if took >= timeout * self.timeout_factor {
+            self.timeout_factor = MAX_TIMEOUT_FACTOR.min(2 * self.timeout_factor);
         }
     }
 }
@@ -229,7 +229,8 @@ impl<D: Disk> Transfer<D> {
             }
             in_flight -= 1;
             // The wait ends even if the fiber of the chunk has panicked.
-            let ended = answers.recv_until(time::now() + self.config.chunk_timeout * (MAX_PATIENCE + 1));
+            let ended =
+                answers.recv_until(time::now() + self.config.chunk_timeout * (MAX_TIMEOUT_FACTOR + 1));
             match ended.map_err(|_| "the transport does not keep its deadline")? {
                 (Ok(SnapshotAck::Wanted { offset }), took) => {
                     wanted = wanted.max(Some(offset));
@@ -251,7 +252,7 @@ impl<D: Disk> Transfer<D> {
     }
 
     fn timeout(&self, window: &Window) -> Duration {
-        self.config.chunk_timeout * window.patience
+        self.config.chunk_timeout * window.timeout_factor
     }
 
     fn chunk(&self, file: &Arc<SnapshotFile<D>>, offset: u64) -> Result<SnapshotChunk, GaveUp> {
