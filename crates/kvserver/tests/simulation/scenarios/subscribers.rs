@@ -172,10 +172,7 @@ fn a_dense_broadcast_waits_a_millisecond_and_a_single_message_does_not() {
             }
             let delay = time::now() - published;
             assert_eq!(trace::count(WAITS), waits);
-            assert!(
-                delay < Duration::from_micros(1000 * waits as u64 + 200),
-                "{messages} messages: {delay:?}"
-            );
+            assert!(delay < Duration::from_micros(1000 * waits + 200), "{messages} messages: {delay:?}");
         }
     });
 }
