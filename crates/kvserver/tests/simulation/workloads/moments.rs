@@ -1,7 +1,6 @@
 //! Clients append to keys and note the time of each write by the log. Afterwards, moments are
 //! restored from the archive, and each must have exactly the writes up to its time.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use fiber_runtime::sync::Spin;
@@ -47,7 +46,6 @@ pub(crate) fn run(run: &Run) {
     let archived = (0..run.cluster.layout.shards).map(|shard| newest_status(&run.cluster, shard).until_ms);
     let end_ms = times.iter().copied().chain(archived).fold(date_ms(), u64::max);
     await_moment(&run.cluster, end_ms);
-    let ends = ends_of_timelines(run);
     let moments = (0..MOMENTS.min(times.len())).map(|_| pick(&times) - below(2) as u64);
     for moment_ms in moments.chain([end_ms]) {
         let values = match restored(&run.cluster, moment_ms, &keys) {
@@ -70,10 +68,6 @@ pub(crate) fn run(run: &Run) {
                 if is_harmed && length > value.len() && replied_ms + DRIFT_MS > moment_ms {
                     continue;
                 }
-                // A timeline promises only the writes that were acknowledged before its end.
-                if length > value.len() && ends.iter().any(|end| (moment_ms..=replied_ms).contains(end)) {
-                    continue;
-                }
                 assert_eq!(
                     length <= value.len(),
                     time_ms <= moment_ms,
@@ -84,13 +78,6 @@ pub(crate) fn run(run: &Run) {
             }
         }
     }
-}
-
-/// Returns the time of the last log object of each timeline.
-fn ends_of_timelines(run: &Run) -> Vec<u64> {
-    let objects = run.cluster.archive().objects();
-    let last_logs = BTreeMap::from_iter(objects.iter().filter_map(|name| name.split_once("/log/")));
-    last_logs.values().filter_map(|name| name.rsplit_once('-')?.1.parse().ok()).collect()
 }
 
 fn write(run: &Run, tag: &str) -> Writes {
