@@ -12,7 +12,7 @@ use crate::ahead::Ahead;
 use crate::branches::differ;
 use crate::bucket::Bucket;
 use crate::catalog::{Range, Shard, Stored, range_of};
-use crate::clock::Crossing;
+use crate::clock::{Crossing, Reading, passes};
 use crate::format::{Log, Timeline, is_damage, time_of};
 use crate::history::{LogTime, changes_data, has_source_after, shown};
 use crate::logs::Logs;
@@ -47,6 +47,8 @@ struct Candidates {
     revisions: Vec<Index>,
     /// Whether they differ because entries have no times.
     is_undated: bool,
+    /// Whether one of them has a write after the reading before the time.
+    has_writes: bool,
 }
 
 impl Point<'_> {
@@ -147,8 +149,10 @@ impl<'a> Locator<'a> {
             for &crossing in
                 crossings.iter().filter(|(it, _)| std::ptr::eq(*it, range)).flat_map(|(_, all)| all)
             {
-                let Candidates { revisions, is_undated } = self.search(range, &crossing)?;
-                points.extend(revisions.into_iter().map(|revision| Point { range, revision }));
+                let Candidates { revisions, is_undated, .. } = self.search(range, &crossing)?;
+                for revision in revisions {
+                    points.extend(self.with_writes_in_flight(Point { range, revision }, &crossing)?);
+                }
                 undated = undated.or(is_undated.then_some(crossing));
             }
         }
@@ -297,6 +301,7 @@ impl<'a> Locator<'a> {
                     found.revisions.push(last);
                 }
                 found.is_undated |= is_undated;
+                found.has_writes = found.has_writes || !is_late && changes_data(entry);
                 is_past = is_late;
                 last = entry.id.index;
             }
@@ -306,6 +311,47 @@ impl<'a> Locator<'a> {
         }
         found.revisions.push(last);
         Ok(found)
+    }
+
+    /// Continues a search that has reached the end of its range. Writes that were in flight when a
+    /// timeline ended are only in the next one.
+    fn with_writes_in_flight(&self, point: Point<'a>, crossing: &Crossing) -> Result<Vec<Point<'a>>, String> {
+        let Point { range: ended, revision: last } = point;
+        let continues = |it: &&Range| {
+            last == ended.last
+                && it.from_ms > crossing.time_ms
+                && (it.logs[0].name.after()..it.last).contains(&last)
+        };
+        for range in self.ranges().filter(continues) {
+            let timelines = [ended.timeline(), range.timeline()];
+            if differ(self.bucket, self.shard, timelines).map_err(|error| error.to_string())? {
+                continue;
+            }
+            let before = Reading { last, ..crossing.before };
+            let mut ends = passes(&range.readings).map(|pass| pass[pass.len() - 1].last);
+            let end = ends.find(|end| *end > last).unwrap_or(range.last);
+            let found = self.search(range, &Crossing { before, after: before, end, ..*crossing })?;
+            let mut points = Vec::new();
+            for revision in found.revisions.into_iter().filter(|_| found.has_writes) {
+                if revision == last {
+                    points.push(point);
+                } else if revision >= range.bases[0].name.last {
+                    points.extend(self.with_writes_in_flight(Point { range, revision }, crossing)?);
+                } else {
+                    return Err(format!(
+                        "{} is in a gap of the archive{}: no base precedes the writes that were in flight then. \
+                         {} restores every write that was acknowledged by then",
+                        shown(crossing.time_ms),
+                        self.whose(),
+                        self.arguments(point)
+                    ));
+                }
+            }
+            if !points.is_empty() {
+                return Ok(points);
+            }
+        }
+        Ok(vec![point])
     }
 
     /// The time of the log at the beginning of a crossing, as far as its `entries` need it.

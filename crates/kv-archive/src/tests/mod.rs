@@ -171,6 +171,25 @@ fn an_entry_counts_by_its_own_time_also_if_it_was_committed_late() {
 }
 
 #[test]
+fn a_write_in_flight_at_the_end_of_a_timeline_comes_from_the_next_one() {
+    let followed_by = |objects: &[(u64, &str)]| {
+        let archive = Archive::new();
+        archive.write(timeline(1), &[(100, "a@99"), (110, "b@105")]).write(timeline(125_000), objects);
+        archive
+    };
+    let archive = followed_by(&[(125, "a@99"), (130, "b@105 c@109 d e@115")]);
+    assert_eq!([108, 109, 110].map(|it| archive.at(it, &[]).unwrap()), [2, 4, 4]);
+    assert_eq!(archive.at(110, &[timeline(1)]), Ok(2));
+
+    let late_base = followed_by(&[(130, "a@99 b@105 c@109 e@115")]);
+    assert_eq!(late_base.at(108, &[]), Ok(2));
+    late_base.assert_refuses(109, "--at-revision 2 restores every write that was acknowledged");
+
+    let other_history = followed_by(&[(125, "a@99"), (130, "staging@105 c@109")]);
+    assert_eq!(other_history.at(110, &[]), Ok(2));
+}
+
+#[test]
 fn a_time_that_the_clock_has_shown_twice_is_refused_with_both_revisions() {
     let archive = Archive::new();
     let objects =
