@@ -119,7 +119,7 @@ pub fn release() {
 pub struct Area {
     pub(crate) address: usize,
     /// The bytes of all blocks that were ever in use.
-    pub(crate) bytes: usize,
+    pub bytes: usize,
     pub(crate) used_bytes: usize,
     pub(crate) block_bytes: usize,
 }

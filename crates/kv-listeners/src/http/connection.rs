@@ -16,6 +16,9 @@ use crate::listener::{self, Connection};
 /// Bytes of one read.
 const READ_BYTES: usize = 2 * 1024;
 
+/// A longer body is sent after its head, without a copy.
+const COPIED_BYTES: usize = 64 << 10;
+
 /// Serves a client until it leaves, makes a mistake or is too slow.
 pub(super) fn serve(pages: &Pages, config: &Config, stream: &Stream, connection: &Connection<()>) {
     let mut client = ClientConnection { pages, config, stream, buffer: BytesMut::new() };
@@ -53,7 +56,12 @@ impl ClientConnection<'_> {
                 return Ok(());
             }
             let response = self.pages.answer(&request, connection.peer);
-            self.send(&response.encode(request.method != Method::Head, request.keep_alive))?;
+            let has_body = request.method != Method::Head;
+            let is_copied = response.body.len() <= COPIED_BYTES;
+            self.send(&response.encode(has_body && is_copied, request.keep_alive))?;
+            if has_body && !is_copied {
+                self.send(response.body.as_bytes())?;
+            }
             connection.end();
             if !request.keep_alive {
                 listener::linger(self.stream);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::Call;
 use kv_protocol::command::events::Topic;
-use kv_store::redis::{blocking, borrow};
+use kv_store::redis::blocking;
 
 use super::access::Login;
 
@@ -92,8 +92,7 @@ impl Client {
     pub(super) fn awaited_keys(&self) -> Vec<(u8, Bytes)> {
         let database = self.shown.lock(|shown| shown.database);
         let call = self.blocked_in.lock(|call| call.clone());
-        let needed = call.and_then(|call| blocking::needs(&borrow(&call.words))).unwrap_or_default();
-        needed.into_keys().map(|(key, _)| (database, key)).collect()
+        call.iter().flat_map(|call| blocking::awaited_keys(&call.words)).map(|key| (database, key)).collect()
     }
 
     /// Whether its request waits for others: it is blocked, is a replica, or asks a Sentinel.

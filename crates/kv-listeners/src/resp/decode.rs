@@ -279,8 +279,10 @@ impl Kept {
     pub(super) fn push(&mut self, words: Arguments<'_>) -> Span {
         if self.spans.is_empty() {
             // Most transactions have arrived whole, and are short.
-            self.bytes.reserve(words.input.len().min(1024));
-            self.spans.reserve(16);
+            *self = Kept {
+                bytes: Vec::with_capacity(words.input.len().min(1024)),
+                spans: Vec::with_capacity(16),
+            };
         }
         let first = self.spans.len();
         for word in words.tail(0) {

@@ -149,7 +149,7 @@ struct Member {
     fiber: Fiber,
     client: u64,
     programs: usize,
-    answers: Vec<Answer<Program>>,
+    answers: Option<Vec<Answer<Program>>>,
 }
 
 /// Sends a job, and wakes the members when it is dropped. It has a fiber of its own, because each
@@ -392,7 +392,7 @@ impl SharedJob {
             fiber: fiber_runtime::current(),
             client,
             programs: batch.len(),
-            answers: Vec::new(),
+            answers: None,
         });
         members.len() - 1
     }
@@ -403,7 +403,9 @@ impl SharedJob {
         loop {
             match self.end.get() {
                 None => fiber_runtime::park(),
-                Some(Ok(())) => return Ok(std::mem::take(&mut self.members.borrow_mut()[member].answers)),
+                Some(Ok(())) => {
+                    return Ok(self.members.borrow_mut()[member].answers.take().unwrap_or_default());
+                }
                 Some(Err(error)) => return Err(error.clone()),
             }
         }
@@ -507,8 +509,8 @@ impl Sender {
         let mut answers = answers.into_iter();
         for member in self.job.members.borrow_mut().iter_mut() {
             member.answers = match member.programs {
-                1 => answers.next().map_or_else(Vec::new, |only| vec![only]),
-                count => answers.by_ref().take(count).collect(),
+                1 => answers.next().map(|only| vec![only]),
+                count => Some(answers.by_ref().take(count).collect()),
             };
         }
     }

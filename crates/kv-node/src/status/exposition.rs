@@ -28,9 +28,9 @@ impl StatusReporter {
             text.sample("kv_cluster_info", &labels(&[("number", &format!("{number:016x}"))]), 1);
             self.write_membership(&mut text, number);
         }
-        let reads = kv_store::redis::commands().filter(|spec| spec.is_in("read"));
-        let reads: u64 =
-            reads.map(|spec| self.metrics.count("kv_requests_total", &[("command", spec.name)])).sum();
+        let is_read =
+            |name: &str| kv_store::redis::command(name.as_bytes()).is_some_and(|it| it.is_in("read"));
+        let reads = self.metrics.sum_where("kv_requests_total", is_read);
         text.counter("kv_reads_total", "Requests of Redis clients in the ACL category @read.", reads);
         let is_leader = u64::from(status.role == Role::Leader);
         text.gauge("kv_raft_is_leader", "1 if this node leads.", is_leader);

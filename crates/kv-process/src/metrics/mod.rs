@@ -149,17 +149,15 @@ impl Registry {
         })
     }
 
-    /// The counter of this name and these labels; 0 if there is none.
+    /// The counters of this name together, as far as `counts` accepts the value of their one label.
     #[doc(hidden)]
-    pub fn count(&self, name: &str, labels: &[(&str, &str)]) -> u64 {
-        let labels = text::labels(labels);
-        self.families.lock(|families| {
-            let family = families.iter().find(|family| family.name == name);
-            match family.and_then(|family| family.series.iter().find(|(known, _)| *known == labels)) {
-                Some((_, Series::Counter(counter))) => counter.get(),
-                _ => 0,
-            }
-        })
+    pub fn sum_where(&self, name: &str, counts: impl Fn(&str) -> bool) -> u64 {
+        let families = self.families.lock(|families| Arc::clone(families));
+        let figure = |(labels, series): &(String, Series)| match series {
+            Series::Counter(it) if it.get() > 0 && labels.split('"').nth(1).is_some_and(&counts) => it.get(),
+            _ => 0,
+        };
+        families.iter().filter(|it| it.name == name).flat_map(|it| &it.series).map(figure).sum()
     }
 
     /// All counters and gauges of this name together.
@@ -221,6 +219,8 @@ impl Registry {
                 match series {
                     Series::Counter(counter) => text.sample(name, labels, counter.get()),
                     Series::Gauge(gauge) => text.sample(name, labels, gauge.get()),
+                    // Most commands are never called, and a float takes longer to write.
+                    Series::Seconds(counter) if counter.get() == 0 => text.sample(name, labels, 0),
                     Series::Seconds(counter) => text.sample(name, labels, counter.get() as f64 / 1e9),
                     Series::Histogram(histogram) => histogram.encode(&mut text, name, labels),
                 }

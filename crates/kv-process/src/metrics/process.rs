@@ -1,7 +1,9 @@
 //! What the kernel knows about this process, under the names every Prometheus client library uses.
 
 use std::fs;
+use std::io::Read as _;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sim::is_simulated;
@@ -36,7 +38,13 @@ pub struct Usage {
 
 /// Reads a file of the kernel. A simulated host has none: their figures would differ in each run.
 fn read(path: impl AsRef<Path>) -> std::io::Result<String> {
-    if is_simulated() { Err(std::io::ErrorKind::NotFound.into()) } else { fs::read_to_string(path) }
+    if is_simulated() {
+        return Err(std::io::ErrorKind::NotFound.into());
+    }
+    // These files have the size 0, so `fs::read_to_string` would read them in many small steps.
+    let mut text = String::with_capacity(4 << 10);
+    fs::File::open(path)?.take(u64::MAX).read_to_string(&mut text)?;
+    Ok(text)
 }
 
 /// The ID of this process; 1 on a simulated host.
@@ -47,24 +55,19 @@ pub fn id() -> u32 {
 
 /// Reads the kernel's figures; zeros where `/proc` is not there.
 pub fn usage() -> Usage {
-    let mut usage = Usage::default();
-    if let Ok(status) = read("/proc/self/status") {
-        for line in status.lines() {
-            let Some((key, value)) = line.split_once(':') else { continue };
-            let number = || value.split_whitespace().next().and_then(|number| number.parse::<u64>().ok());
-            match key {
-                "VmRSS" => usage.resident_bytes = number().unwrap_or(0) * 1024,
-                "VmSize" => usage.virtual_bytes = number().unwrap_or(0) * 1024,
-                "Threads" => usage.threads = number().unwrap_or(0),
-                _ => {}
-            }
-        }
-    }
+    let status = read("/proc/self/status").unwrap_or_default();
+    let mut usage = Usage {
+        resident_bytes: figure(&status, "\nVmRSS:") * 1024,
+        virtual_bytes: figure(&status, "\nVmSize:") * 1024,
+        threads: figure(&status, "\nThreads:"),
+        ..Usage::default()
+    };
     if let Ok(stat) = read("/proc/self/stat") {
         // The program's name stands in parentheses and may hold blanks; fields are counted behind
         // it.
-        let fields: Vec<&str> =
-            stat.rsplit_once(')').map_or(Vec::new(), |(_, rest)| rest.split_whitespace().collect());
+        let fields: Vec<&str> = stat
+            .rsplit_once(')')
+            .map_or(Vec::new(), |(_, rest)| rest.split_ascii_whitespace().take(20).collect());
         let ticks =
             |index: usize| fields.get(index).and_then(|field| field.parse::<f64>().ok()).unwrap_or(0.0);
         usage.cpu_seconds = (ticks(11) + ticks(12)) / TICKS_PER_SECOND;
@@ -77,9 +80,13 @@ pub fn usage() -> Usage {
 /// A figure of the kernel that it gives in KiB; 0 if it is not there.
 #[doc(hidden)]
 pub fn kernel_bytes(file: &str, name: &str) -> u64 {
-    let text = read(file).unwrap_or_default();
-    let number = text.split_once(name).and_then(|(_, rest)| rest.split_whitespace().next()?.parse().ok());
-    number.unwrap_or(0_u64) * 1024
+    figure(&read(file).unwrap_or_default(), name) * 1024
+}
+
+/// The number after `name` in a file of the kernel; 0 if it is not there.
+fn figure(text: &str, name: &str) -> u64 {
+    let number = text.split_once(name).and_then(|(_, rest)| rest.split_ascii_whitespace().next());
+    number.and_then(|number| number.parse().ok()).unwrap_or(0)
 }
 
 /// The memory that this process may take: that of its container, or of the machine.
@@ -115,9 +122,12 @@ fn machine_memory_bytes() -> u64 {
 
 /// When the machine was started, in seconds since 1970.
 fn boot_time() -> f64 {
-    let text = read("/proc/stat").unwrap_or_default();
-    let time = text.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse().ok());
-    time.unwrap_or(0.0)
+    /// The file has a line for each CPU, and `INFO` may ask very often.
+    static KNOWN: AtomicU64 = AtomicU64::new(0);
+    if KNOWN.load(Relaxed) == 0 {
+        KNOWN.store(figure(&read("/proc/stat").unwrap_or_default(), "\nbtime "), Relaxed);
+    }
+    KNOWN.load(Relaxed) as f64
 }
 
 /// Appends the process metrics.

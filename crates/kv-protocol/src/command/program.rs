@@ -129,6 +129,9 @@ impl Program {
     #[doc(hidden)]
     #[inline]
     pub fn clone_all(programs: &[Program], list: &mut Vec<Program>) {
+        if let [Program::Received(only)] = programs {
+            return list.push(Program::Received(only.clone()));
+        }
         let mut stock = Stock::default();
         for program in programs {
             match program {
@@ -145,8 +148,11 @@ impl Program {
     #[inline]
     pub fn drop_all(list: &mut Vec<Program>) {
         let mut stock = Stock::default();
-        while let Some(program) = list.pop() {
-            if let Program::Received(received) = program {
+        while let Some(last) = list.last() {
+            // The other kinds are dropped in their place, so no program is copied to the stack.
+            if !matches!(last, Program::Received(_)) {
+                list.truncate(list.len() - 1);
+            } else if let Some(Program::Received(received)) = list.pop() {
                 stock.put(received.into_input());
             }
         }

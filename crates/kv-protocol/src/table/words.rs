@@ -1,5 +1,7 @@
 //! The words of a request.
 
+use crate::decimal::parse_eight;
+
 use crate::command::received::Received;
 
 /// The words of a request, wherever they are stored.
@@ -55,6 +57,8 @@ pub fn parse_integer(bytes: &[u8]) -> Option<i64> {
     }
     let append =
         |number: u64, digit: &u8| digit.is_ascii_digit().then(|| number * 10 + u64::from(digit - b'0'));
-    let magnitude = digits.iter().try_fold(0, append)?;
+    let append_eight = |number: u64, eight: &[u8; 8]| Some(number * 100_000_000 + parse_eight(*eight)?);
+    let (eights, rest) = digits.as_chunks();
+    let magnitude = rest.iter().try_fold(eights.iter().try_fold(0, append_eight)?, append)?;
     if is_negative { 0_i64.checked_sub_unsigned(magnitude) } else { i64::try_from(magnitude).ok() }
 }

@@ -107,6 +107,11 @@ impl Batch {
         size_of_val(&self.records[..]) + self.packed.len() + size_of_val(&self.large[..]) + self.large_bytes
     }
 
+    fn has_room_for(&self, later: &Batch) -> bool {
+        self.records.len() + later.records.len() <= self.records.capacity()
+            && self.packed.len() + later.packed.len() <= self.packed.capacity()
+    }
+
     fn last_revision(&self) -> u64 {
         self.records.last().map_or(0, |record| record.revision)
     }
@@ -373,7 +378,12 @@ impl Kept {
     fn add(&mut self, batch: &mut Batch, joined: usize) {
         let bytes = batch.filled_bytes();
         let is_short = bytes <= joined / 8;
-        let last = self.batches.back_mut().filter(|last| is_short && last.filled_bytes() + bytes <= joined);
+        // A batch that grows is copied, too.
+        let takes = |last: &Batch| {
+            let filled = last.filled_bytes();
+            filled + bytes <= joined && (filled <= joined / 8 || last.has_room_for(batch))
+        };
+        let last = self.batches.back_mut().filter(|last| is_short && takes(last));
         let has_room = last.is_some();
         if let Some(last) = last.and_then(Arc::get_mut) {
             self.bytes -= last.bytes();

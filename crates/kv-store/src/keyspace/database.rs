@@ -605,7 +605,7 @@ impl Database {
                 if let Some(Some(revision)) = self.newest.read(hash(key), key, removal)
                     && revision <= horizon.brief
                 {
-                    self.remove_tombstone(key, revision);
+                    self.remove_tombstone(key[..].into(), revision);
                 }
             }
             if keys.len() < step {
@@ -644,8 +644,11 @@ impl Database {
     /// Removes the mark of a removed key. No brief reader can see a version before it. If a long
     /// pin can, it stays until [`Database::release`]. Returns false if it must be tried again,
     /// because the past has a value that is not retired yet.
-    pub(crate) fn remove_tombstone(&self, key: &[u8], revision: u64) -> bool {
-        let hash = hash(key);
+    pub(crate) fn remove_tombstone(
+        &self,
+        HashedKey { bytes: key, hash }: HashedKey<'_>,
+        revision: u64,
+    ) -> bool {
         if self.past.has(hash, key) {
             return self.newest.read(hash, key, |newest| newest.revision) != Some(revision);
         }

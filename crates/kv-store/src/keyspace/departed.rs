@@ -63,6 +63,9 @@ impl Departed {
 
     /// Loads the bucket of a key that is about to be removed into the cache.
     pub(crate) fn prefetch(&self, database: u8, key: &[u8]) {
+        if is_reply(database, key) {
+            return;
+        }
         let (bucket, _) = locate(database, key);
         self.chunks.lock(|chunks| find(chunks, bucket).into_iter().for_each(prefetch));
     }

@@ -144,6 +144,17 @@ impl KeySet {
             if blocks.keys() == 0 {
                 return false;
             }
+            // Deadlines mostly leave in their order. The first key of a block is written whole.
+            let was_first = blocks.change_first(|block| {
+                let is_first = block[0] > 1 && entry(block, 1).is_some_and(|first| first.rest == key);
+                if is_first {
+                    take(block, &Position { at: 1, shared: 0, following: key.len() });
+                }
+                is_first
+            });
+            if was_first {
+                return true;
+            }
             let mut small = None;
             let was_there = blocks.change(key, |lower, block| {
                 let Ok(position) = find(block, key) else { return false };
@@ -439,15 +450,19 @@ fn add(block: &mut Block, position: &Position, key: &[u8]) {
 /// Removes the key at `position` from a block.
 fn take(block: &mut Block, position: &Position) {
     let removed = entry(block, position.at).expect("the key was found there");
-    let mut new = Vec::new();
-    let mut end = removed.end;
-    if let Some(next) = entry(block, removed.end).filter(|next| next.shared > removed.shared) {
-        // What it shared with the removed key alone is written out.
-        new.reserve_exact(next.end - position.at);
-        put(&mut new, removed.shared, [&removed.rest[..next.shared - removed.shared], next.rest]);
-        end = next.end;
+    match entry(block, removed.end).filter(|next| next.shared > removed.shared) {
+        None => cut(block, position.at..removed.end),
+        // The next key has the same length, so it can take over the head and the shared bytes.
+        Some(next) if next.shared + next.rest.len() == removed.shared + removed.rest.len() => {
+            cut(block, removed.end - next.rest.len()..next.end - next.rest.len())
+        }
+        Some(next) => {
+            // What it shared with the removed key alone is written out.
+            let mut new = Vec::with_capacity(next.end - position.at);
+            put(&mut new, removed.shared, [&removed.rest[..next.shared - removed.shared], next.rest]);
+            replace(block, position.at..next.end, &new);
+        }
     }
-    replace(block, position.at..end, &new);
     block[0] -= 1;
 }
 
@@ -466,9 +481,19 @@ fn replace(block: &mut Block, old: std::ops::Range<usize>, new: &[u8]) {
     block.resize(before.max(after), 0);
     block.copy_within(old.end..before, old.start + new.len());
     block[old.start..][..new.len()].copy_from_slice(new);
-    block.truncate(after);
-    if after < block.capacity() / 2 {
-        block.shrink_to(after + after / 8);
+    truncate(block, after);
+}
+
+/// Removes a part of a block.
+fn cut(block: &mut Block, old: std::ops::Range<usize>) {
+    block.copy_within(old.end.., old.start);
+    truncate(block, block.len() - old.len());
+}
+
+fn truncate(block: &mut Block, bytes: usize) {
+    block.truncate(bytes);
+    if bytes < block.capacity() / 2 {
+        block.shrink_to(bytes + bytes / 8);
     }
 }
 

@@ -32,6 +32,10 @@ const MAX_RECORDS: usize = 48;
 /// A page with more bytes is divided, unless all its records have the same sort key.
 const MAX_BYTES: usize = 4 << 10;
 
+/// A page keeps this much memory for its bodies. In a small table, a key that comes and goes would
+/// otherwise allocate each time.
+const KEPT_BYTES: usize = 512;
+
 /// A key and a value that are longer together have their own allocations.
 pub(crate) const MAX_PACKED_BYTES: usize = 1 << 10;
 
@@ -502,7 +506,9 @@ impl Page {
         for head in &mut self.heads[index..] {
             head.0 = head.0.wrapping_add(shift);
         }
-        if after < self.bodies.capacity() / 2 || self.large.len() + 1 < self.large.capacity() / 2 {
+        if (2 * after).max(KEPT_BYTES) < self.bodies.capacity()
+            || self.large.len() + 1 < self.large.capacity() / 2
+        {
             self.shrink();
         }
     }

@@ -67,7 +67,8 @@ impl Removals {
     }
 
     fn set(&self, cell: usize, index: u64) {
-        let before = self.cells[cell].swap(index, Relaxed);
+        let before = self.cells[cell].load(Relaxed);
+        self.cells[cell].store(index, Relaxed);
         let hash = self.hash.load(Relaxed).wrapping_sub(share(cell, before));
         self.hash.store(hash.wrapping_add(share(cell, index)), Relaxed);
     }

@@ -4,12 +4,12 @@
 //! queue here grows with the writes during a snapshot or a backup.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use crate::keyspace::contents::Contents;
 use crate::keyspace::database::Retained;
 use crate::keyspace::database_set::DatabaseSet;
 use crate::keyspace::horizon::Horizon;
+use crate::keyspace::key::HashedKey;
 use crate::keyspace::table::PREFETCH_KEYS;
 
 /// Versions removed per published batch beyond four for each one the batch superseded: the queues
@@ -22,9 +22,18 @@ const TURN_VERSIONS: usize = 4096;
 /// The name of a version that is no value of a key. Its revision comes last.
 #[derive(Debug)]
 pub(super) enum Version {
-    Tombstone(u8, Arc<[u8]>, u64),
+    Tombstone(Tombstone),
     Session(u128, u64),
     Time(u64),
+}
+
+/// The mark of a removed key.
+#[derive(Debug)]
+pub(super) struct Tombstone {
+    pub(super) database: u8,
+    pub(super) key: Box<[u8]>,
+    pub(super) hash: u64,
+    pub(super) revision: u64,
 }
 
 #[derive(Debug, Default)]
@@ -96,11 +105,11 @@ impl Garbage {
     fn prefetch_tombstones(&self, contents: &Contents, horizon: &Horizon) {
         let due = self.versions.iter().take(PREFETCH_KEYS).take_while(|(at, _)| *at <= horizon.brief);
         let tombstones = due.filter_map(|(_, version)| match version {
-            Version::Tombstone(database, key, _) => Some((*database, key)),
+            Version::Tombstone(tombstone) => Some(tombstone),
             Version::Session(..) | Version::Time(_) => None,
         });
-        if let Some((database, _)) = tombstones.clone().next() {
-            contents.database(database).prefetch(tombstones.map(|(_, key)| key));
+        if let Some(first) = tombstones.clone().next() {
+            contents.database(first.database).prefetch_hashes(tombstones.map(|it| it.hash));
         }
     }
 
@@ -115,8 +124,9 @@ impl Garbage {
             _ if is_held(contents, horizon, &version, superseded_at) => {
                 self.held.push_back((superseded_at, version))
             }
-            Version::Tombstone(database, ref key, revision) => {
-                let is_done = contents.database(database).remove_tombstone(key, revision);
+            Version::Tombstone(Tombstone { database, ref key, hash, revision }) => {
+                let is_done =
+                    contents.database(database).remove_tombstone(HashedKey { bytes: key, hash }, revision);
                 if !is_done {
                     // It comes again after the next publication.
                     self.versions.push_back((horizon.brief + 1, version));

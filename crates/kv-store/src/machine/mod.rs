@@ -82,7 +82,7 @@ pub struct KvMachine {
     garbage: Garbage,
     hot_keys: hot_keys::HotKeys,
     /// Keys that were removed since the last publication, with their databases and the revisions.
-    tombstones: Vec<(u8, Arc<[u8]>, u64)>,
+    tombstones: Vec<garbage::Tombstone>,
     /// Bytes that entries have allocated since the last publication.
     allocated: usize,
     /// What the budget counts for [`KvMachine::replaced_bytes`].

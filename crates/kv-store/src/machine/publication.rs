@@ -26,6 +26,9 @@ const LEFTOVER_STEP: usize = 1024;
 const STEP_PAUSE: Duration = Duration::from_millis(2);
 const PINNED_PAUSE: Duration = Duration::from_millis(50);
 
+/// The list of new tombstones keeps the memory for this number.
+const KEPT_TOMBSTONES: usize = 256;
+
 impl KvMachine {
     /// Shows readers everything applied so far; `index` is the last applied entry, whatever
     /// its kind. Then removes some of the versions that no reader can see any more.
@@ -60,9 +63,10 @@ impl KvMachine {
         self.store.apply_events.publish(self.index, &mut self.apply_events);
         let horizon = self.contents.advance_horizon();
         self.used.into_iter().for_each(|database| self.settle(database, &horizon));
-        for (database, key, revision) in std::mem::take(&mut self.tombstones) {
-            self.garbage.push(revision, Version::Tombstone(database, key, revision));
+        for tombstone in self.tombstones.drain(..) {
+            self.garbage.push(tombstone.revision, Version::Tombstone(tombstone));
         }
+        self.tombstones.shrink_to(KEPT_TOMBSTONES);
         // Old values leave memory at least as fast as new ones come.
         let records = allocated / DatabaseCounts::KEY_BYTES as usize;
         self.sweeps.run(&self.contents, &horizon, records);

@@ -10,6 +10,7 @@
 use bytes::Bytes;
 use kv_values::value::dense;
 
+use super::garbage::Tombstone;
 use super::share::share;
 use super::{KvMachine, Totals};
 use crate::keyspace::apply_events::ApplyEvent;
@@ -63,7 +64,8 @@ impl KvMachine {
                 if notes_vanishing && !has_existed {
                     self.contents.departed.note(database, key.bytes, index);
                 }
-                true
+                // Otherwise its tombstone has noted it.
+                !has_existed || time == 0
             }
         };
         if notes_vanishing && may_vanish {
@@ -141,7 +143,7 @@ impl KvMachine {
             self.contents.removals.note_key(database, key, index);
             self.contents.departed.note(database, key, written);
         }
-        self.tombstones.push((database, key.into(), index));
+        self.tombstones.push(Tombstone { database, key: key.into(), hash: hashed.hash, revision: index });
         self.revision = index;
     }
 

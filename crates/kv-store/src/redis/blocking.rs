@@ -19,7 +19,7 @@ pub use super::wanted::Wanted;
 use kv_values::value::stream::{Id, Stream};
 use kv_values::value::{Collection, Kind, Value};
 
-use super::{Result, Words, WriteBatch, streams};
+use super::{Result, Words, WriteBatch, borrow, streams};
 use crate::keyspace::contents::Item;
 
 /// The commands with which nodes register their clients at the leader.
@@ -118,24 +118,31 @@ pub fn period_of(spec: &Spec, words: &[&[u8]]) -> Option<Duration> {
 }
 
 /// Returns the row of a blocking command with the right number of words.
-pub(super) fn find(words: &[&[u8]]) -> Option<&'static Spec> {
+pub fn find(words: &[&[u8]]) -> Option<&'static Spec> {
     super::find(&words).filter(|spec| spec.has(BLOCKING) && spec.check(&words).is_ok())
 }
 
-/// Returns what a [`pinned`] request waits for. `None` if its command never waits.
-pub fn needs(words: &[&[u8]]) -> Option<Needed> {
-    let spec = find(words)?;
-    let wanted = match spec.group {
-        "stream" => return Some(streams::Request::parse(Words(words)).ok()?.needs().unwrap_or_default()),
-        "list" => Wanted::Element,
-        _ => Wanted::Member,
-    };
-    let keys = spec.keys_of(&words).filter(|(_, uses)| uses & ACCESS != 0);
+/// Returns what a [`pinned`] request with the row `spec` waits for, each once. The keys may share
+/// the memory of `words`.
+pub fn needs(spec: &Spec, words: &[Bytes]) -> Needed {
     let mut needed = Needed::new();
-    for (index, _) in keys {
-        needed.insert((Bytes::copy_from_slice(words[index]), wanted.clone()), Id::ZERO);
+    if spec.group == "stream" {
+        let words = borrow(words);
+        needed = streams::Request::parse(Words(&words)).ok().and_then(|it| it.needs()).unwrap_or_default();
+    } else {
+        let wanted = if spec.group == "list" { Wanted::Element } else { Wanted::Member };
+        for (index, _) in spec.keys_of(&words).filter(|(_, uses)| uses & ACCESS != 0) {
+            needed.push((words[index].clone(), wanted.clone(), Id::ZERO));
+        }
     }
-    Some(needed)
+    needed.sort_unstable();
+    needed.dedup_by(|later, first| later.0 == first.0 && later.1 == first.1);
+    needed
+}
+
+/// Returns the keys that a request waits for.
+pub fn awaited_keys(words: &[Bytes]) -> impl Iterator<Item = Bytes> + use<> {
+    find(&borrow(words)).map(|spec| needs(spec, words)).into_iter().flatten().map(|(key, ..)| key)
 }
 
 /// Whether a command is one with which consumers do their work. It gives no reader of a stream
@@ -152,14 +159,14 @@ pub fn only_discards(words: &[Bytes]) -> bool {
     words.first().is_some_and(|own| NAMES.split(' ').any(|name| own.eq_ignore_ascii_case(name.as_bytes())))
 }
 
-/// Returns words that mean later what `words` mean now.
-pub fn pinned(batch: &WriteBatch<'_>, words: &[&[u8]]) -> Vec<Bytes> {
+/// Returns words that mean later what `words` mean now, unless these do so themselves.
+pub fn pinned(batch: &WriteBatch<'_>, words: &[&[u8]]) -> Option<Vec<Bytes>> {
     let is_read = words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"xread"));
-    is_read.then(|| streams::pinned(batch, Words(words)).ok()).flatten().unwrap_or_else(|| copy_words(words))
+    is_read.then(|| streams::pinned(batch, Words(words)).ok()).flatten()
 }
 
 /// Returns copies of words that share one allocation.
-fn copy_words(words: &[&[u8]]) -> Vec<Bytes> {
+pub fn copy_words(words: &[&[u8]]) -> Vec<Bytes> {
     let mut all = Bytes::from(words.concat());
     words.iter().map(|word| all.split_to(word.len())).collect()
 }

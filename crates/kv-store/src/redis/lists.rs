@@ -107,8 +107,9 @@ fn pop(batch: &mut WriteBatch<'_>, words: Words<'_>, side: bool) -> Result {
 fn bpop(batch: &mut WriteBatch<'_>, words: Words<'_>, side: bool) -> Result {
     timeout(words.get(words.len() - 1))?;
     for key in &words.0[1..words.len() - 1] {
-        if let Some(elements) = take(batch, key, side, 1)? {
-            return Ok(Reply::Array([Reply::text(key)].into_iter().chain(elements).collect()));
+        if let Some(mut elements) = take(batch, key, side, 1)? {
+            elements.insert(0, Reply::text(key));
+            return Ok(Reply::Array(elements));
         }
     }
     Ok(Reply::NullArray)

@@ -1,9 +1,8 @@
 //! What a [blocked](super::blocking) client waits for.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use kv_values::value::stream::Id;
+use smallvec::SmallVec;
 
 /// What a blocked client needs of a key. The variants for streams are last.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,4 +16,4 @@ pub enum Wanted {
 }
 
 /// The keys that a request waits for, each with the ID after which `XREAD` reads.
-pub(crate) type Needed = BTreeMap<(Bytes, Wanted), Id>;
+pub(crate) type Needed = SmallVec<[(Bytes, Wanted, Id); 2]>;

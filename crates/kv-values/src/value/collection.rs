@@ -597,6 +597,8 @@ impl Collection {
             }
         }
         match self.kind {
+            // A queue that is kept short becomes empty with most of its pops.
+            Kind::List if ranks.len() == length && element.is_none() => *self = Collection::large(self.kind),
             _ if length > TURN_FIELDS && ranks.len() == length => *self = Collection::large(self.kind),
             Kind::SortedSet if large::is_worth_a_pass(ranks.len(), length) => {
                 self.grown().remove_members(ranks)
@@ -645,6 +647,7 @@ impl Collection {
     #[cold]
     fn to_large(&self) -> Shared<Large> {
         match &self.form {
+            Form::Packed(_) if self.is_empty() => Shared::new(Large::new(self.kind)),
             Form::Packed(_) | Form::Dense(_) => {
                 let mut large = Collection::large(self.kind);
                 large.extend(self.iter());

@@ -291,6 +291,7 @@ impl ClientConnection<'_> {
     }
 
     /// Has the node execute requests, and encodes their replies and those in between.
+    #[inline(always)]
     fn execute_planned(
         &mut self,
         batch: &Batch,
@@ -309,7 +310,7 @@ impl ClientConnection<'_> {
     }
 
     /// Executes the next requests, from position `first` on. Returns how many have their replies.
-    #[inline(always)]
+    #[inline(never)]
     fn execute_first(
         &mut self,
         batch: &Batch,

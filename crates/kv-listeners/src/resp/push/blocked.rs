@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use fiber_runtime::select;
 use fiber_runtime::sync::{Notify, Spin};
 use kv_node::group::Sockets;
 use kv_process::net::stream::Stream;
@@ -59,6 +60,16 @@ pub(in crate::resp) struct Mail {
 impl Mailbox {
     pub(in crate::resp) fn new(socket: &Arc<Stream>) -> Mailbox {
         Mailbox { socket: Arc::downgrade(socket), ..Mailbox::default() }
+    }
+
+    /// Whether the worker has seen neither input nor a close since the last read.
+    pub(super) fn is_socket_quiet(&self) -> bool {
+        self.socket.upgrade().is_some_and(|socket| {
+            select! {
+                _ = on(socket.new_input()) => false,
+                default => true,
+            }
+        })
     }
 
     fn put(&self, change: impl FnOnce(&mut Mail)) {

@@ -175,7 +175,7 @@ impl Registration {
 }
 
 pub(in crate::resp) fn number(number: u64) -> Bytes {
-    number.cast_signed().to_string().into()
+    Box::<[u8]>::from(decimal::digits(number.cast_signed(), &mut [0; 20])).into()
 }
 
 /// As [`number`] for each, with one allocation.

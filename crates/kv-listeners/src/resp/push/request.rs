@@ -22,7 +22,7 @@ use kv_store::redis::{Needs, borrow, give_back};
 
 use super::blocked::{End, Mailbox};
 use super::registrar::{Registrar, unexpected};
-use super::registration::{Grant, Registration, number_words};
+use super::registration::{Grant, Registration, number, number_words};
 use crate::resp::reply::Answer;
 
 /// The first and the longest pause after a request that has found a frozen slot, or no leader.
@@ -138,7 +138,7 @@ impl BlockingRequest {
 
     /// For logs.
     pub(in crate::resp) fn first_key(&self) -> Option<String> {
-        let (key, _) = blocking::needs(&borrow(&self.call.words))?.into_keys().next()?;
+        let key = blocking::awaited_keys(&self.call.words).next()?;
         Some(key.escape_ascii().to_string())
     }
 
@@ -241,15 +241,20 @@ impl BlockingRequest {
 
     fn end(&self, has_timed_out: bool) -> Option<End> {
         match self.purpose {
-            Purpose::Wait if self.may_take_next() && self.registrar.blocked.sockets.has_left(self.number) => {
-                Some(End::Disconnected)
-            }
+            Purpose::Wait if self.may_take_next() && self.has_left() => Some(End::Disconnected),
             Purpose::Wait => {
                 self.mailbox.mail.lock(|mail| mail.end).or(has_timed_out.then_some(End::Timeout))
             }
             Purpose::Cancel => Some(End::Error),
             Purpose::GiveBack(_) => None,
         }
+    }
+
+    /// Whether the client has closed its connection. Before the first request, the worker's last
+    /// poll is recent enough: it has brought the command, and would have brought the close.
+    fn has_left(&self) -> bool {
+        let is_first = self.state == State::Free && !self.is_accepted;
+        !(is_first && self.mailbox.is_socket_quiet()) && self.registrar.blocked.sockets.has_left(self.number)
     }
 
     /// Whether the next step may ask the leader for an element.
@@ -345,13 +350,14 @@ impl BlockingRequest {
     fn ask(&mut self, grant: Grant, deadline: Instant) -> Result<Option<Reply>, Error> {
         self.mailbox.mail.lock(|mail| mail.has_gap = false);
         self.state = State::InDoubt(grant);
-        let [id, request_id, since] = number_words([grant.id, self.number, self.since.unwrap_or(0)]);
+        let [id, request_id] = number_words([grant.id, self.number]);
         let (name, argument) = match &self.purpose {
             Purpose::GiveBack(reply) => (GIVE_BACK, reply.clone()),
-            _ => (AWAIT, since),
+            _ => (AWAIT, self.since.map_or(Bytes::from_static(b"0"), number)),
         };
-        let start = [name.into(), id, request_id, argument];
-        let words = start.into_iter().chain(self.call.words.iter().cloned()).collect();
+        let mut words = Vec::with_capacity(4 + self.call.words.len());
+        words.extend([name.into(), id, request_id, argument]);
+        words.extend_from_slice(&self.call.words);
         let answer = self.registrar.ask_under(
             &self.registration,
             grant,
@@ -380,9 +386,11 @@ impl BlockingRequest {
             (Some(Reply::Array(words)), Some(Reply::Integer(since))) => {
                 // A leader of 0.3.0 sends no index.
                 let index = if let [Reply::Integer(index)] = parts[..] { index as u64 } else { 0 };
-                let word = |word| if let Reply::Bulk(word) = word { Some(word) } else { None };
-                let words = words.into_iter().filter_map(word).collect();
-                self.call = Arc::new(Call { database: self.call.database, words });
+                if !words.is_empty() {
+                    let word = |word| if let Reply::Bulk(word) = word { Some(word) } else { None };
+                    let words = words.into_iter().filter_map(word).collect();
+                    self.call = Arc::new(Call { database: self.call.database, words });
+                }
                 self.state = State::Blocked(grant, index);
                 self.set_since(Some(since as u64));
                 self.must_ask = false;

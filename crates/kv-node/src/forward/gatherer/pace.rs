@@ -7,7 +7,7 @@
 //! - That job has just returned. Clients that send their next write at once would otherwise split
 //!   into two groups, which take turns at the disk.
 //!
-//! The second wait is a guess. If the clients do not come back in time, the next jobs do without
+//! The second wait is a guess. If few of the clients come back in time, the next jobs do without
 //! it. So independent clients seldom pay for it, and a lone client never does.
 
 use std::time::{Duration, Instant};
@@ -19,6 +19,10 @@ pub(super) const MAX_WAIT: Duration = Duration::from_millis(1);
 /// busy at the same time.
 const MAX_EXPECTED: usize = 24;
 
+/// A guess is right if this share of its clients has come. Independent clients fill two thirds:
+/// those of a flight and a wait come, and those of two flights and a wait are expected.
+const RIGHT_PERCENT: usize = 70;
+
 /// After a wrong guess, one job does not guess. Each further one doubles that, up to this number.
 const MAX_PAUSED_JOBS: u32 = 64;
 
@@ -27,6 +31,8 @@ pub(super) struct Pace {
     /// The jobs that were sent and have not returned.
     in_flight: usize,
     guess: Option<Guess>,
+    /// How long the last job was in flight.
+    last_flight: Duration,
     /// The jobs that will not guess, and their number after the last wrong guess.
     paused_jobs: u32,
     last_pause: u32,
@@ -67,7 +73,7 @@ impl Pace {
     pub(super) fn note_sent(&mut self, members: usize) {
         self.in_flight += 1;
         match self.guess.take() {
-            Some(guess) if members < guess.members => {
+            Some(guess) if 100 * members < RIGHT_PERCENT * guess.members => {
                 self.last_pause = (2 * self.last_pause).clamp(1, MAX_PAUSED_JOBS);
                 self.paused_jobs = self.last_pause;
             }
@@ -84,11 +90,14 @@ impl Pace {
     /// Expects `clients` in the next job, after a job that was in flight from `sent` until `now`.
     /// They are waited for no longer than another job would take.
     pub(super) fn expect(&mut self, clients: usize, sent: Instant, now: Instant) {
+        // A job that has changed nothing returns at once, so the one before it counts, too.
+        let flight = self.last_flight.max(now - sent);
+        self.last_flight = now - sent;
         let guesses = clients > 1 && self.in_flight == 0 && self.paused_jobs == 0;
         self.guess = guesses.then(|| Guess {
             members: clients.min(MAX_EXPECTED),
             returned: now,
-            wait: (now - sent).min(MAX_WAIT),
+            wait: flight.min(MAX_WAIT),
         });
     }
 }
@@ -139,8 +148,18 @@ mod tests {
     #[test]
     fn wrong_guesses_become_rare_and_right_ones_resume() {
         let mut pace = Pace::default();
-        let mut waits = |members| (0..1000).filter(|_| round(&mut pace, members, 4, Instant::now())).count();
-        assert_eq!(waits(3), 21);
-        assert!(waits(4) >= 1000 - MAX_PAUSED_JOBS as usize);
+        let mut waits = |members| (0..1000).filter(|_| round(&mut pace, members, 6, Instant::now())).count();
+        assert_eq!(waits(4), 21);
+        assert!(waits(6) >= 1000 - MAX_PAUSED_JOBS as usize);
+        assert_eq!(waits(5), 1000, "one late client makes no guess wrong");
+    }
+
+    #[test]
+    fn a_job_without_an_fsync_does_not_shorten_the_wait() {
+        let mut pace = Pace::default();
+        let now = Instant::now();
+        assert!(round(&mut pace, 4, 4, now));
+        pace.expect(4, now, now);
+        assert_eq!(pace.awaits_until(1, now), Some(now + FLIGHT));
     }
 }

@@ -104,8 +104,9 @@ impl BlockedClients {
         }
         self.registrations.renew(registration);
         if !is_presence {
-            write_batch
-                .within(call.database, |write_batch| self.execute_once(write_batch, registration, words))
+            write_batch.within(call.database, |write_batch| {
+                self.execute_once(write_batch, registration, call, words)
+            })
         } else if words.is(1, "cancel") {
             let request_id = number(words, 3)?;
             let was_blocked = self.queues.remove(request_id).is_some();
@@ -139,10 +140,7 @@ impl BlockedClients {
         words: Words<'_>,
     ) -> redis::Result {
         for index in 4..words.len() {
-            let key = reply_key(number(words, index)?);
-            if write_batch.get_from(RESERVED_DATABASE, &key).is_some() {
-                write_batch.apply(Effect::Remove { database: RESERVED_DATABASE, key: &key });
-            }
+            write_batch.forget_reply(number(words, index)?);
         }
         let news = self.registrations.news_after(registration, number(words, 3)?).flatten();
         Ok(Reply::Array([write_batch.seen_revision()].into_iter().chain(news).map(integer).collect()))
@@ -153,6 +151,7 @@ impl BlockedClients {
         &mut self,
         write_batch: &mut WriteBatch<'_>,
         registration: u64,
+        call: &Call,
         words: Words<'_>,
     ) -> redis::Result {
         let request_id = number(words, 2)?;
@@ -161,29 +160,30 @@ impl BlockedClients {
             return Ok(answer);
         }
         if words.get(0) == AWAIT.as_bytes() {
-            return self.begin(write_batch, registration, request_id, number(words, 3)?, words.tail(4));
+            let command = (words.tail(4), &call.words[4..]);
+            return self.begin(write_batch, registration, request_id, number(words, 3)?, command);
         }
         let undelivered = decode_reply(Bytes::copy_from_slice(words.get(3))).ok_or(redis::SYNTAX)?;
         let reply = give_back::execute(write_batch, words.tail(4), &undelivered);
         Ok(self.answer(write_batch, registration, request_id, reply))
     }
 
-    /// Returns `[reply]`, or `[index, since, words]` if the client is blocked.
+    /// Returns `[reply]`, or `[index, since, words]` if the client is blocked. The node sends
+    /// these words from then on. The leader's own node gets none if it can keep its own.
     fn begin(
         &mut self,
         write_batch: &mut WriteBatch<'_>,
         registration: u64,
         request_id: u64,
         since: u64,
-        words: &[&[u8]],
+        (words, sent): (&[&[u8]], &[Bytes]),
     ) -> redis::Result {
-        let pinned: Vec<Bytes> = blocking::pinned(write_batch, words);
+        let spec = blocking::find(words).ok_or(redis::SYNTAX)?;
         let database = write_batch.database();
-        let needs = blocking::needs(&redis::borrow(&pinned)).ok_or(redis::SYNTAX)?;
-        let queues: Vec<_> = needs
-            .into_iter()
-            .map(|((key, wanted), after)| (QueueName::new(database, key, wanted), after))
-            .collect();
+        let queues_of = |words: &[Bytes]| {
+            let queue = |(key, wanted, after)| (QueueName::new(database, key, wanted), after);
+            Vec::from_iter(blocking::needs(spec, words).into_iter().map(queue))
+        };
         assert!(
             self.registrations.has(registration),
             "request {request_id} waits without its registration {registration}"
@@ -198,7 +198,9 @@ impl BlockedClients {
                 State::Claimed { queue: queue.clone(), tick: self.registrations.now() }
             }
             offer => {
-                let must_queue = offer.is_none() && self.queues.has_offered_all(write_batch, &queues);
+                let must_queue = offer.is_none()
+                    && self.queues.has_reservations()
+                    && self.queues.has_offered_all(write_batch, &queues_of(sent));
                 match attempt(write_batch, database, words) {
                     None => {}
                     Some(reply) if must_queue && has_succeeded(write_batch, &reply) => write_batch.undo(),
@@ -207,12 +209,19 @@ impl BlockedClients {
                 State::Asleep
             }
         };
-        let shown = Reply::Array(pinned.iter().cloned().map(Reply::Bulk).collect());
-        self.queues.insert(
-            request_id,
-            Waiter { registration, turn, call: Call { database, words: pinned }, queues, state },
-        );
-        Ok(Reply::Array(vec![integer(write_batch.seen_revision()), integer(turn.0), shown]))
+        let (words, shown) = match blocking::pinned(write_batch, words) {
+            // Its connection holds this memory anyway.
+            None if self.registrations.is_own(registration) => (sent.to_vec(), Vec::new()),
+            pinned => {
+                let words = pinned.unwrap_or_else(|| blocking::copy_words(words));
+                let shown = words.iter().cloned().map(Reply::Bulk).collect();
+                (words, shown)
+            }
+        };
+        let queues = queues_of(&words);
+        self.queues
+            .insert(request_id, Waiter { registration, turn, call: Call { database, words }, queues, state });
+        Ok(Reply::Array(vec![integer(write_batch.seen_revision()), integer(turn.0), Reply::Array(shown)]))
     }
 
     /// Returns `[reply]`, and logs the reply if its command has changed something.

@@ -13,7 +13,7 @@ use kv_protocol::command::{Call, position};
 use kv_protocol::slots::slot;
 use kv_store::keyspace::WriteBatch;
 use kv_store::keyspace::key::HashedKey;
-use kv_store::keyspace::reserved::OWNERSHIP;
+use kv_store::keyspace::reserved::{OWNERSHIP, is_reply};
 use kv_store::redis::blocking::{Supply, Wanted};
 use kv_values::value::stream::Id;
 use rustc_hash::FxHashMap;
@@ -65,6 +65,8 @@ pub(super) struct Queues {
     ready: VecDeque<QueueName>,
     /// The tick and the request ID of each waiter in [`State::Offered`].
     offers: BTreeSet<(u64, u64)>,
+    /// The number of waiters that are not [`State::Asleep`].
+    reservations: usize,
     /// When the streams of consumer groups expire.
     deadlines: BTreeSet<(u64, QueueName)>,
 }
@@ -134,7 +136,9 @@ impl Queues {
 
     /// Returns a queue that is about to change.
     fn change(&mut self, name: &QueueName) -> &mut Queue {
-        let queue = self.queues.entry(name.clone()).or_default();
+        // A queue may outlive the request in whose memory the key is.
+        let own = QueueName { key: Bytes::copy_from_slice(&name.key), wanted: name.wanted.clone(), ..*name };
+        let queue = self.queues.entry(own).or_default();
         queue.make_ready(name, &mut self.ready);
         queue
     }
@@ -142,6 +146,7 @@ impl Queues {
     /// Adds a waiter. If it is asleep, its lists and sorted sets must have no element for it.
     pub(super) fn insert(&mut self, request_id: u64, waiter: Waiter) {
         if let Some(name) = waiter.state.offer() {
+            self.reservations += 1;
             let other = self.change(name).offers.insert(waiter.turn, request_id);
             assert_eq!(other, None, "turn {:?} has another offer", waiter.turn);
         } else {
@@ -162,9 +167,10 @@ impl Queues {
         assert!(former.is_none(), "ticket {request_id} waits twice");
     }
 
-    pub(super) fn remove(&mut self, request_id: u64) -> Option<Waiter> {
+    pub(super) fn remove(&mut self, request_id: u64) -> Option<Box<Waiter>> {
         let waiter = self.waiters.remove(&request_id)?;
         if let Some(name) = waiter.state.offer() {
+            self.reservations -= 1;
             let removed = self.change(name).offers.remove(&waiter.turn);
             assert_eq!(removed, Some(request_id), "turn {:?} has another offer", waiter.turn);
         } else {
@@ -181,12 +187,12 @@ impl Queues {
             let was_listed = self.offers.remove(&(tick, request_id));
             assert!(was_listed, "request {request_id} has no offer of tick {tick}");
         }
-        Some(*waiter)
+        Some(waiter)
     }
 
     pub(super) fn set_state(&mut self, request_id: u64, state: State) {
         let waiter = self.remove(request_id).expect("only a waiter has a state");
-        self.insert(request_id, Waiter { state, ..waiter });
+        self.insert(request_id, Waiter { state, ..*waiter });
     }
 
     pub(super) fn remove_registration(&mut self, registration: u64) {
@@ -216,6 +222,11 @@ impl Queues {
         changed
     }
 
+    /// Whether an element of any queue is reserved.
+    pub(super) fn has_reservations(&self) -> bool {
+        self.reservations > 0
+    }
+
     pub(super) fn has_offer_before(&self, name: &QueueName, turn: Turn) -> bool {
         self.queues.get(name).is_some_and(|queue| queue.offers.range(..turn).next().is_some())
     }
@@ -235,7 +246,7 @@ impl Queues {
         for database in write_batch.emptied() {
             self.note_all(|name| name.database == database);
         }
-        for change in write_batch.changes() {
+        for change in write_batch.changes().filter(|it| !is_reply(it.database(), it.key())) {
             if change.key() == OWNERSHIP {
                 self.note_all(|name| name.has_moved(write_batch));
             }

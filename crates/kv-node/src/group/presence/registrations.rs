@@ -99,6 +99,11 @@ impl Registrations {
         self.can_keep_replies && self.all[&id].base.is_some()
     }
 
+    /// Whether its node is the leader.
+    pub(super) fn is_own(&self, id: u64) -> bool {
+        self.all[&id].base == Some(self.own_base)
+    }
+
     /// Whether its node is the leader, or has forwarded the batch with the request ID `forwarded`.
     pub(super) fn is_alive(&self, id: u64, forwarded: u64) -> bool {
         let Some(base) = self.all[&id].base else { return false };

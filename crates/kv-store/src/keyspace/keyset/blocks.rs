@@ -68,6 +68,12 @@ impl Blocks {
         counted(block, &mut self.keys, &mut self.memory_bytes, |block| change(&lower.2, block))
     }
 
+    /// Calls `change` with the first block.
+    pub(super) fn change_first<T>(&mut self, change: impl FnOnce(&mut Block) -> T) -> T {
+        let (block, _) = self.by_bound.first_entry().expect("a set has a block").into_mut();
+        counted(block, &mut self.keys, &mut self.memory_bytes, change)
+    }
+
     /// Calls `change` with the last block.
     pub(super) fn change_last<T>(&mut self, change: impl FnOnce(&mut Block) -> T) -> T {
         let (block, _) = self.by_bound.last_entry().expect("a set has a block").into_mut();

@@ -30,6 +30,18 @@ impl WriteBatch<'_> {
         }
     }
 
+    /// Removes the reply that [`Effect::Kept`] has stored, if it is there.
+    pub fn forget_reply(&mut self, request_id: u64) {
+        let key = &reply_key(request_id)[..];
+        self.within(RESERVED_DATABASE, |batch| {
+            batch.with_first_key(key, None, |batch| {
+                if batch.has(key) {
+                    batch.apply(Effect::Remove { database: RESERVED_DATABASE, key });
+                }
+            });
+        });
+    }
+
     /// Adds an effect that changes no data, whatever the limits on effects are.
     #[inline(never)]
     pub fn annotate(&mut self, effect: Effect<&[u8]>) {

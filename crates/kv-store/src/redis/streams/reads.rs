@@ -96,8 +96,7 @@ impl<'a> Request<'a> {
                 Some((group, _)) if word == b">" => (Wanted::Group(Bytes::copy_from_slice(group)), Id::ZERO),
                 Some(_) => return None,
             };
-            let first = needed.entry((Bytes::copy_from_slice(key), wanted)).or_insert(after);
-            *first = after.min(*first);
+            needed.push((Bytes::copy_from_slice(key), wanted, after));
         }
         Some(needed)
     }

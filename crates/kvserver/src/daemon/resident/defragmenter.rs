@@ -122,12 +122,12 @@ fn compact(group: &Group) {
     let mut passes_without_gain = 0;
     while may_run(group) {
         kv_alloc::adopt();
-        let mut plan = plan(group);
+        let Some(mut plan) = plan(group) else { break };
         let unused = (plan.active_bytes as u64).saturating_sub(counted_bytes(group));
         let has_gained = unused + GAIN.at(group) < least_unused;
         passes_without_gain = if has_gained { 0 } else { passes_without_gain + 1 };
         least_unused = least_unused.min(unused);
-        if plan.active_bytes as u64 <= GOAL.at(group) || passes_without_gain == MAX_PASSES_WITHOUT_GAIN {
+        if passes_without_gain == MAX_PASSES_WITHOUT_GAIN {
             break;
         }
         state.begin();
@@ -156,13 +156,16 @@ fn release_and_list(group: &Group) -> Vec<Vec<Area>> {
     areas
 }
 
-fn plan(group: &Group) -> Plan {
+/// Returns `None` if the areas are within the goal.
+fn plan(group: &Group) -> Option<Plan> {
     let copy_bytes = COPIED.at(group) as usize;
     let areas = release_and_list(group);
+    let goal_bytes = GOAL.at(group) as usize;
     offload(|| {
         // The pool keeps its last thread, which may have read much of the log.
         kv_alloc::release();
-        Plan::new(areas.concat(), copy_bytes)
+        let active_bytes: usize = areas.iter().flatten().map(|area| area.bytes).sum();
+        (active_bytes > goal_bytes).then(|| Plan::new(areas.concat(), copy_bytes))
     })
 }
 

@@ -53,6 +53,17 @@ fn every_node_executes_programs_and_all_states_are_equal() {
 }
 
 #[test]
+fn a_forwarded_command_of_megabytes_arrives_whole() {
+    in_simulation(|| {
+        let cluster = Cluster::start(3, &[]);
+        let leader = cluster.node(cluster.leader());
+        let [a, b, c] = ["a", "b", "c"].map(|letter| letter.repeat(750_000));
+        assert_eq!(run(cluster.node(cluster.follower()), &format!("MSET a {a} b {b} c {c}")), Reply::OK);
+        assert!(run(leader, "MGET a b c") == Reply::Array([a, b, c].map(Reply::text).to_vec()));
+    });
+}
+
+#[test]
 fn a_forwarded_reply_keeps_its_types() {
     in_simulation(|| {
         let cluster = Cluster::start(3, &[]);

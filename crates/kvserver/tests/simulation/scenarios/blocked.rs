@@ -132,6 +132,29 @@ fn a_job_that_is_pushed_after_a_worker_left_goes_to_the_next_one() {
 }
 
 #[test]
+fn a_pop_that_arrives_with_the_close_of_its_connection_takes_nothing() {
+    scenario(Layout::default(), |cluster| {
+        let mut producer = cluster.leader(0).connect();
+        producer.call(CREATE_GROUP);
+        for node in [cluster.leader(0), cluster.followers(0).remove(0)] {
+            for (pop, push) in KINDS {
+                producer.call(push);
+                let mut leaving = node.connect();
+                leaving.call("PING");
+                node.freeze();
+                leaving.send(pop);
+                drop(leaving);
+                time::sleep(Duration::from_millis(10));
+                node.thaw();
+                assert_job(&mut send(&node, pop), MOMENT);
+            }
+            assert_eq!(node.metric("kv_undelivered_replies_total"), 0.0);
+        }
+        await_idle(cluster);
+    });
+}
+
+#[test]
 fn an_undelivered_reply_is_given_back_to_its_place() {
     const STATE: &str = "MULTI\nLRANGE list 0 -1\nLRANGE taken 0 -1\nZRANGE set 0 -1 WITHSCORES\n\
         XPENDING stream group\nEXEC";
