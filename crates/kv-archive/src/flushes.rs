@@ -107,7 +107,8 @@ fn undo(reader: &Reader, own: &Found, all: &[Found]) -> Undo {
     }
     for &id in reader.shards.keys() {
         if !undo.revisions.contains_key(&id)
-            && let Some(point) = before_ms.and_then(|it| reader.locator(id, &[]).ok()?.at_time(it).ok())
+            && let Some(point) =
+                before_ms.and_then(|it| reader.locator(id, &[]).ok()?.acknowledged_at(it).ok())
         {
             undo.revisions.insert(id, point.revision);
         }

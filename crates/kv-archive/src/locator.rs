@@ -12,8 +12,8 @@ use crate::ahead::Ahead;
 use crate::branches::differ;
 use crate::bucket::Bucket;
 use crate::catalog::{Range, Shard, Stored, range_of};
-use crate::clock::{Crossing, Reading, passes};
-use crate::format::{Log, Timeline, is_damage, time_of};
+use crate::clock::{Crossing, Reading, Source};
+use crate::format::{Log, Timeline, is_damage, sets_back, time_of};
 use crate::history::{LogTime, changes_data, has_source_after, shown};
 use crate::logs::Logs;
 use crate::objects::{fetch, if_whole, members, missing, or_packed};
@@ -47,8 +47,6 @@ struct Candidates {
     revisions: Vec<Index>,
     /// Whether they differ because entries have no times.
     is_undated: bool,
-    /// Whether one of them has a write after the reading before the time.
-    has_writes: bool,
 }
 
 impl Point<'_> {
@@ -135,6 +133,11 @@ impl<'a> Locator<'a> {
     /// # Errors
     /// The time selects no state or several, or an object of that time cannot be read.
     pub(crate) fn at_time(&self, time_ms: u64) -> Result<Point<'a>, String> {
+        self.with_writes_in_flight(self.acknowledged_at(time_ms)?, time_ms)
+    }
+
+    /// As [`Locator::at_time`], but at the end of a timeline it may lack the writes in flight.
+    pub(crate) fn acknowledged_at(&self, time_ms: u64) -> Result<Point<'a>, String> {
         let time = shown(time_ms);
         let what = format!("the moment {time}");
         self.check_rivals(time_ms, &what)?;
@@ -149,10 +152,8 @@ impl<'a> Locator<'a> {
             for &crossing in
                 crossings.iter().filter(|(it, _)| std::ptr::eq(*it, range)).flat_map(|(_, all)| all)
             {
-                let Candidates { revisions, is_undated, .. } = self.search(range, &crossing)?;
-                for revision in revisions {
-                    points.extend(self.with_writes_in_flight(Point { range, revision }, &crossing)?);
-                }
+                let Candidates { revisions, is_undated } = self.search(range, &crossing)?;
+                points.extend(revisions.into_iter().map(|revision| Point { range, revision }));
                 undated = undated.or(is_undated.then_some(crossing));
             }
         }
@@ -291,7 +292,7 @@ impl<'a> Locator<'a> {
             };
             let wanted = last + 1..=crossing.end;
             let entries = Vec::from_iter(log.entries.iter().filter(|entry| wanted.contains(&entry.id.index)));
-            let time = time.get_or_insert_with(|| self.time_before(range, crossing, &entries));
+            let time = time.get_or_insert_with(|| self.time_before(range, crossing.before, &entries));
             for entry in entries {
                 let own = time.pass(entry);
                 let is_late =
@@ -301,7 +302,6 @@ impl<'a> Locator<'a> {
                     found.revisions.push(last);
                 }
                 found.is_undated |= is_undated;
-                found.has_writes = found.has_writes || !is_late && changes_data(entry);
                 is_past = is_late;
                 last = entry.id.index;
             }
@@ -315,61 +315,69 @@ impl<'a> Locator<'a> {
 
     /// Continues a search that has reached the end of its range. Writes that were in flight when a
     /// timeline ended are only in the next one.
-    fn with_writes_in_flight(&self, point: Point<'a>, crossing: &Crossing) -> Result<Vec<Point<'a>>, String> {
+    fn with_writes_in_flight(&self, point: Point<'a>, time_ms: u64) -> Result<Point<'a>, String> {
         let Point { range: ended, revision: last } = point;
         let continues = |it: &&Range| {
-            last == ended.last
-                && it.from_ms > crossing.time_ms
-                && (it.logs[0].name.after()..it.last).contains(&last)
+            last == ended.last && it.from_ms > time_ms && (it.logs[0].name.after()..it.last).contains(&last)
         };
         for range in self.ranges().filter(continues) {
-            let timelines = [ended.timeline(), range.timeline()];
-            if differ(self.bucket, self.shard, timelines).map_err(|error| error.to_string())? {
-                continue;
+            let found = self.in_flight(ended, range, time_ms).map_err(|error| error.to_string())?;
+            let Some(revision) = found else { continue };
+            if revision >= range.bases[0].name.last {
+                return self.with_writes_in_flight(Point { range, revision }, time_ms);
             }
-            let before = Reading { last, ..crossing.before };
-            let mut ends = passes(&range.readings).map(|pass| pass[pass.len() - 1].last);
-            let end = ends.find(|end| *end > last).unwrap_or(range.last);
-            let found = self.search(range, &Crossing { before, after: before, end, ..*crossing })?;
-            let mut points = Vec::new();
-            for revision in found.revisions.into_iter().filter(|_| found.has_writes) {
-                if revision == last {
-                    points.push(point);
-                } else if revision >= range.bases[0].name.last {
-                    points.extend(self.with_writes_in_flight(Point { range, revision }, crossing)?);
-                } else {
-                    return Err(format!(
-                        "{} is in a gap of the archive{}: no base precedes the writes that were in flight then. \
-                         {} restores every write that was acknowledged by then",
-                        shown(crossing.time_ms),
-                        self.whose(),
-                        self.arguments(point)
-                    ));
-                }
-            }
-            if !points.is_empty() {
-                return Ok(points);
-            }
+            return Err(format!(
+                "{} is in a gap of the archive{}: no base precedes the writes that were in flight then. \
+                 {} restores every write that was acknowledged by then",
+                shown(time_ms),
+                self.whose(),
+                self.arguments(point)
+            ));
         }
-        Ok(vec![point])
+        Ok(point)
     }
 
-    /// The time of the log at the beginning of a crossing, as far as its `entries` need it.
-    fn time_before(&self, range: &Range, crossing: &Crossing, entries: &[&Entry]) -> LogTime {
+    /// Returns the last entry of `next` up to a time, if that adds writes to the history of `ended`.
+    fn in_flight(&self, ended: &Range, next: &Range, time_ms: u64) -> io::Result<Option<Index>> {
+        if differ(self.bucket, self.shard, [ended.timeline(), next.timeline()])? {
+            return Ok(None);
+        }
+        let before = Reading { last: ended.last, time_ms, source: Source::Entries };
+        let mut last = ended.last;
+        let mut has_writes = false;
+        let mut time = None;
+        let mut logs = Logs::new(self.bucket, next, last, next.last);
+        'logs: while let Some((_, log)) = if_whole(logs.read())?.flatten() {
+            let entries = Vec::from_iter(log.entries.iter().filter(|entry| entry.id.index > last));
+            let time = time.get_or_insert_with(|| self.time_before(ended, before, &entries));
+            for entry in entries {
+                let own = time.pass(entry);
+                if own.time_ms > Some(time_ms) || own.is_frozen || sets_back(entry) {
+                    break 'logs;
+                }
+                has_writes = has_writes || changes_data(entry);
+                last = entry.id.index;
+            }
+        }
+        Ok(has_writes.then_some(last))
+    }
+
+    /// The time of the log at a reading, as far as the `entries` after it need it.
+    fn time_before(&self, range: &Range, before: Reading, entries: &[&Entry]) -> LogTime {
         let first = entries.iter().find(|entry| changes_data(entry) || time_of(entry).is_some());
         let first_ms = first.and_then(|entry| time_of(entry));
-        if first_ms > Some(crossing.before.time_ms) {
-            return LogTime { time_ms: Some(crossing.before.time_ms), is_frozen: false };
+        if first_ms > Some(before.time_ms) {
+            return LogTime { time_ms: Some(before.time_ms), is_frozen: false };
         }
         // The time stands still since the last record of a source, unless it has changed since.
         let mut time_ms = None;
-        let is_frozen = self.find_back(range, crossing.before.last, |entry| {
+        let is_frozen = self.find_back(range, before.last, |entry| {
             let named = time_of(entry);
             time_ms = time_ms.or(named);
             let has_moved = named.is_some() && named != first_ms.or(time_ms);
             if has_moved { Some(false) } else { has_source_after(entry) }
         });
-        let is_stale = first_ms.or(time_ms).is_none_or(|it| it + COMMIT_TIME_MS < crossing.before.time_ms);
+        let is_stale = first_ms.or(time_ms).is_none_or(|it| it + COMMIT_TIME_MS < before.time_ms);
         LogTime { time_ms, is_frozen: is_frozen.ok().flatten().unwrap_or(first.is_some() && is_stale) }
     }
 

@@ -185,6 +185,9 @@ fn a_write_in_flight_at_the_end_of_a_timeline_comes_from_the_next_one() {
     assert_eq!(late_base.at(108, &[]), Ok(2));
     late_base.assert_refuses(109, "--at-revision 2 restores every write that was acknowledged");
 
+    let set_back = followed_by(&[(125, "a@99"), (130, "b@105 back@60 c@70 d@128")]);
+    assert_eq!(set_back.at(110, &[]), Ok(2));
+
     let other_history = followed_by(&[(125, "a@99"), (130, "staging@105 c@109")]);
     assert_eq!(other_history.at(110, &[]), Ok(2));
 }
