@@ -14,7 +14,7 @@ use kv_config::Settings;
 use kv_node::auth::users::Admission;
 use kv_node::forward::reads::LocalReads;
 use kv_node::group::cross_slot::CrossSlotCounters;
-use kv_node::group::{Answer, Forwarding, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
+use kv_node::group::{Answer, Answers, Forwarding, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
 use kv_node::peers::broadcast::Heard;
 use kv_node::shards::Port;
 use kv_process::net::stream::Stream;
@@ -42,7 +42,7 @@ pub trait Serve: Execute + Status + Send + Sync {}
 pub trait Execute {
     /// Executes the first programs of a batch in order, at least one. The others are not started.
     /// After a [transient](Error::is_transient) error, all that follow are answered as skipped.
-    fn run(&self, programs: &[Program], options: &RequestOptions, port: Port) -> Vec<Answer<Program>>;
+    fn run(&self, programs: &[Program], options: &RequestOptions, port: Port) -> Answers;
 
     /// As [`Execute::run`], for the requests that 0.1.0 understands.
     fn execute(&self, batch: &[Request], options: RequestOptions) -> Vec<Answer<Request>>;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use kv_node::group::{Answer, RequestOptions};
+use kv_node::group::{Answer, Answers, RequestOptions};
 use kv_node::shards::Port;
 use kv_process::metrics::Registry;
 use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, Request};
@@ -53,9 +53,9 @@ struct Adapter(Arc<dyn Backend>);
 impl Serve for Adapter {}
 
 impl Execute for Adapter {
-    fn run(&self, programs: &[Program], &options: &RequestOptions, _: Port) -> Vec<Answer<Program>> {
+    fn run(&self, programs: &[Program], &options: &RequestOptions, _: Port) -> Answers {
         let programs: Vec<Program> = programs.iter().map(Program::to_public).collect();
-        convert(self.0.run(&programs, options.deadline, options.reply_bytes, options.read_mode))
+        convert(self.0.run(&programs, options.deadline, options.reply_bytes, options.read_mode)).into()
     }
 
     fn execute(&self, batch: &[Request], options: RequestOptions) -> Vec<Answer<Request>> {

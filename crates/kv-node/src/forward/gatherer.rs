@@ -39,7 +39,7 @@ use super::batch::Routed;
 use super::dispatcher::Dispatcher;
 use super::forwarder::Destination;
 use super::leaders::identity;
-use crate::group::{Answer, Forwarding, Group, Operation, Operations, RequestOptions};
+use crate::group::{Answer, Answers, Forwarding, Group, Operation, Operations, RequestOptions};
 use pace::{MAX_WAIT, Pace};
 
 /// Even in an idle lane, a shared job begins if this number of other fibers is ready to run.
@@ -138,18 +138,18 @@ struct SharedJob {
     programs: RefCell<Vec<Program>>,
     payload_bytes: Cell<usize>,
     members: RefCell<Vec<Member>>,
-    /// Set when the members have their answers. An error is that of all members.
+    /// The answers to the first programs, until their members take them.
+    answers: RefCell<Vec<Option<Answer<Program>>>>,
+    /// Set when the answers are there. An error is that of all members.
     end: OnceCell<Result<(), Error>>,
     /// Large answers count until all connections have taken theirs.
     charge: Cell<Option<Charge>>,
 }
 
-/// The batch of one connection in a job.
+/// A connection that has a batch in a job.
 struct Member {
     fiber: Fiber,
     client: u64,
-    programs: usize,
-    answers: Option<Vec<Answer<Program>>>,
 }
 
 /// Sends a job, and wakes the members when it is dropped. It has a fiber of its own, because each
@@ -167,12 +167,7 @@ impl Gatherer {
     }
 
     /// Has a shard execute the first programs of a batch, at least one.
-    pub(crate) fn run(
-        &self,
-        to: Destination,
-        batch: &[Program],
-        options: &RequestOptions,
-    ) -> Vec<Answer<Program>> {
+    pub(crate) fn run(&self, to: Destination, batch: &[Program], options: &RequestOptions) -> Answers {
         let began = time::recent();
         let Some((kind, bytes)) = classify(batch, options) else {
             return self.run_alone(to, batch, options, began);
@@ -191,14 +186,19 @@ impl Gatherer {
             }
             None => self.open(key, &lane, options),
         };
-        let member = job.add(batch, bytes, options.origin.client);
-        if lane.waits && (job.has_enough() || lane.pace.borrow().is_complete(member + 1)) {
+        let own = job.add(batch, bytes, options.origin.client);
+        if lane.waits && (job.has_enough() || lane.pace.borrow().is_complete(job.members.borrow().len())) {
             job.end_wait();
         }
-        match job.await_answers(member) {
-            Ok(answers) if matches!(answers.last(), Some(Ok(_))) => answers,
+        while job.end.get().is_none() {
+            fiber_runtime::park();
+        }
+        if let Some([only @ Some(Ok(_))]) = job.answers.borrow_mut().get_mut(own.clone()) {
+            return Answers::from_buf([only.take().expect("it is there")]);
+        }
+        match job.take_answers(own) {
             Ok(answers) if answers.iter().all(is_skipped) => self.run_again(key, batch, options, began),
-            result => self.dispatcher.complete(to, batch, result),
+            result => self.dispatcher.complete(to, batch, result).into(),
         }
     }
 
@@ -221,24 +221,18 @@ impl Gatherer {
         batch: &[Program],
         options: &RequestOptions,
         began: Instant,
-    ) -> Vec<Answer<Program>> {
+    ) -> Answers {
         let origin = Origin { shard: self.shard_of(to, options), ..options.origin };
-        self.dispatcher.execute_at(to, batch, RequestOptions { origin, ..*options }, began)
+        self.dispatcher.execute_at(to, batch, RequestOptions { origin, ..*options }, began).into()
     }
 
     /// Executes a batch that its shared job has not begun.
     #[cold]
-    fn run_again(
-        &self,
-        key: Key,
-        batch: &[Program],
-        options: &RequestOptions,
-        began: Instant,
-    ) -> Vec<Answer<Program>> {
+    fn run_again(&self, key: Key, batch: &[Program], options: &RequestOptions, began: Instant) -> Answers {
         tracing::debug!(target: "kvserver::forward::gatherer", "a job has ended before the batch of a client");
         let waited_ms = time::now().saturating_duration_since(began).as_millis() as u32;
         let origin = Origin { shard: key.shard, waited_ms, ..options.origin };
-        self.dispatcher.execute_at(key.to, batch, RequestOptions { origin, ..*options }, began)
+        self.dispatcher.execute_at(key.to, batch, RequestOptions { origin, ..*options }, began).into()
     }
 
     /// Begins the open job of a lane, which closes the former one.
@@ -258,6 +252,7 @@ impl Gatherer {
             programs: RefCell::default(),
             payload_bytes: Cell::new(0),
             members: RefCell::new(Vec::with_capacity(expected)),
+            answers: RefCell::default(),
             end: OnceCell::new(),
             charge: Cell::default(),
         });
@@ -377,9 +372,9 @@ impl SharedJob {
             && self.deadlines.contains(&deadline)
     }
 
-    /// Adds the batch of the calling fiber, and returns the index of its member.
+    /// Adds the batch of the calling fiber, and returns the indices of its programs.
     #[inline(always)]
-    fn add(&self, batch: &[Program], bytes: usize, client: u64) -> usize {
+    fn add(&self, batch: &[Program], bytes: usize, client: u64) -> Range<usize> {
         let mut members = self.members.borrow_mut();
         let mut programs = self.programs.borrow_mut();
         if members.is_empty() {
@@ -388,27 +383,17 @@ impl SharedJob {
         }
         Program::clone_all(batch, &mut programs);
         self.payload_bytes.update(|sum| sum + bytes);
-        members.push(Member {
-            fiber: fiber_runtime::current(),
-            client,
-            programs: batch.len(),
-            answers: None,
-        });
-        members.len() - 1
+        members.push(Member { fiber: fiber_runtime::current(), client });
+        programs.len() - batch.len()..programs.len()
     }
 
-    /// Returns the answers to the first programs of a member. There may be none.
-    #[inline(always)]
-    fn await_answers(self: Rc<Self>, member: usize) -> Result<Vec<Answer<Program>>, Error> {
-        loop {
-            match self.end.get() {
-                None => fiber_runtime::park(),
-                Some(Ok(())) => {
-                    return Ok(self.members.borrow_mut()[member].answers.take().unwrap_or_default());
-                }
-                Some(Err(error)) => return Err(error.clone()),
-            }
-        }
+    /// Returns the answers to the first of some programs, after the end. There may be none.
+    fn take_answers(self: Rc<Self>, programs: Range<usize>) -> Result<Vec<Answer<Program>>, Error> {
+        self.end.get().expect("the job has ended").clone()?;
+        let mut all = self.answers.borrow_mut();
+        let end = programs.end.min(all.len());
+        let own = all.get_mut(programs.start..end).unwrap_or_default();
+        Ok(own.iter_mut().map(|it| it.take().expect("an answer has one member")).collect())
     }
 }
 
@@ -422,7 +407,7 @@ impl Sender {
         }
         self.lane.last_members.set(self.members());
         let _flight = self.lane.begin_flight(self.members());
-        let end = self.send().map(|answers| self.distribute(answers));
+        let end = self.send().map(|answers| self.keep(answers));
         let unsent = self.job.programs.borrow().len();
         assert_eq!(unsent, 0, "programs have joined a job after it was sent");
         self.job.end.set(end).expect("a job ends once");
@@ -501,18 +486,12 @@ impl Sender {
         answers
     }
 
-    fn distribute(&self, answers: Vec<Answer<Program>>) {
+    fn keep(&self, answers: Vec<Answer<Program>>) {
         if answers.iter().map(Program::answer_bytes).sum::<usize>() >= SMALL_BYTES {
             let bytes = answers.iter().map(Program::answer_memory).sum();
             self.job.charge.set(Some(self.gatherer.group.store.budget.charge(Part::Replies).of(bytes)));
         }
-        let mut answers = answers.into_iter();
-        for member in self.job.members.borrow_mut().iter_mut() {
-            member.answers = match member.programs {
-                1 => answers.next().map(|only| vec![only]),
-                count => Some(answers.by_ref().take(count).collect()),
-            };
-        }
+        self.job.answers.replace(answers.into_iter().map(Some).collect());
     }
 }
 

@@ -96,7 +96,7 @@ use operation::BackgroundTask;
 
 pub use expiry::PERIOD as EXPIRY_PERIOD;
 pub use memory::MemoryLimit;
-pub use operation::Answer;
+pub use operation::{Answer, Answers};
 pub(crate) use operation::{Operation, Operations};
 pub use options::{Forwarding, RequestOptions};
 pub use presence::Sockets;

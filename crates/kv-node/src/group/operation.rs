@@ -14,6 +14,7 @@ use kv_store::redis::blocking::only_consumes;
 use kv_store::redis::{self, AsWords, Needs, Route};
 use kv_values::tunable::Tunable;
 use raft_core::core::NodeId;
+use smallvec::SmallVec;
 
 use super::scripts::{Context, Texts};
 use super::{Group, RequestOptions, Scripts, presence};
@@ -23,6 +24,9 @@ const RECEIPT_BYTES: Tunable = Tunable::new(32 << 10, &[32 << 10, 32 << 10, 64])
 
 /// The answer to one operation.
 pub type Answer<T> = Result<<T as Operation>::Output, Error>;
+
+/// The answers to the first programs of a client's batch. Most batches have one program.
+pub type Answers = SmallVec<[Answer<Program>; 1]>;
 
 /// What is executed as one, and becomes at most one entry.
 pub trait Operation: Clone + Send + Sync + 'static {

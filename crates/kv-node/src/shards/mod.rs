@@ -77,7 +77,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::forward::forwarder::Destination;
 use crate::forward::gatherer::Gatherer;
-use crate::group::{Answer, Group, RequestOptions};
+use crate::group::{Answer, Answers, Group, RequestOptions};
 use shared::KnownScripts;
 
 pub(crate) use shared::copy_between;
@@ -97,7 +97,7 @@ const WORD_BYTES: usize = 1 << 20;
 /// The way to the leaders of all shards. It is a trait so that tests can lose and repeat calls.
 pub trait Leaders: Send + Sync {
     /// Has the node's own shard execute the first programs of a batch, at least one.
-    fn run_here(&self, batch: &[Program], options: &RequestOptions) -> Vec<Answer<Program>>;
+    fn run_here(&self, batch: &[Program], options: &RequestOptions) -> Answers;
 
     /// Has another shard execute the first programs of a batch, at least one.
     fn run_there(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>>;
@@ -165,7 +165,7 @@ impl Shards {
     #[inline]
     pub fn run_in(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
         if self.is_own(shard) {
-            self.leaders.run_here(batch, &options)
+            self.leaders.run_here(batch, &options).into_vec()
         } else {
             self.leaders.run_there(shard, batch, options)
         }
@@ -245,12 +245,12 @@ fn unexpected(reply: &Reply) -> String {
 }
 
 impl Leaders for Gatherer {
-    fn run_here(&self, batch: &[Program], options: &RequestOptions) -> Vec<Answer<Program>> {
+    fn run_here(&self, batch: &[Program], options: &RequestOptions) -> Answers {
         self.run(Destination::Own, batch, options)
     }
 
     fn run_there(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
-        self.run(Destination::Shard(shard), batch, &options)
+        self.run(Destination::Shard(shard), batch, &options).into_vec()
     }
 
     fn await_leader(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {

@@ -16,7 +16,7 @@ use kv_store::redis::{CROSS_SLOT, Route};
 use kv_values::budget::{Part, Scratch};
 
 use super::Shards;
-use crate::group::{Answer, Operation, RequestOptions};
+use crate::group::{Answer, Answers, Operation, RequestOptions};
 
 /// The first and the longest pause while a slot is frozen.
 const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(16)];
@@ -70,13 +70,13 @@ impl Shards {
     /// Executes the first programs of a batch, at least one: see
     /// `Execute::run`.
     #[inline]
-    pub fn run(&self, batch: &[Program], options: &RequestOptions, port: Port) -> Vec<Answer<Program>> {
+    pub fn run(&self, batch: &[Program], options: &RequestOptions, port: Port) -> Answers {
         if self.routes().is_some() {
-            return self.route(batch, options, port);
+            return self.route(batch, options, port).into();
         }
         let answers = self.leaders.run_here(batch, options);
         if matches!(answers.last(), Some(Err(_))) {
-            self.follow_redirect(batch, options, port, answers)
+            self.follow_redirect(batch, options, port, answers.into_vec()).into()
         } else {
             answers
         }
@@ -103,7 +103,7 @@ impl Shards {
             if self.routes().is_some() {
                 return self.route(batch, options, port);
             }
-            answers = self.leaders.run_here(batch, options);
+            answers = self.leaders.run_here(batch, options).into_vec();
         }
     }
 

@@ -17,7 +17,7 @@ use kv_protocol::slots::{self, Map, ShardId, Slots, slot};
 
 use super::{Leaders, Port, ShardTask, Shards, command, word};
 use crate::group::testing::{Network, Record, below, check, millis, numbers};
-use crate::group::{Answer, Group, RequestOptions};
+use crate::group::{Answer, Answers, Group, RequestOptions};
 
 thread_local! {
     /// A fault on purpose: a frozen source thaws without the decision of its target.
@@ -158,8 +158,8 @@ impl Node {
 }
 
 impl Leaders for Node {
-    fn run_here(&self, batch: &[Program], &options: &RequestOptions) -> Vec<Answer<Program>> {
-        self.run_there(self.shard, batch, options)
+    fn run_here(&self, batch: &[Program], &options: &RequestOptions) -> Answers {
+        self.run_there(self.shard, batch, options).into()
     }
 
     fn run_there(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {

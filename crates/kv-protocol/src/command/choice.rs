@@ -145,7 +145,8 @@ impl Compare {
 /// A transaction: see the module's documentation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Choice {
-    compares: Vec<Compare>,
+    /// A `Vec` would make every [`Program`](super::Program) larger.
+    compares: Box<[Compare]>,
     /// Both lists, one behind the other.
     calls: Vec<Call>,
     /// How many commands belong to the first list.
@@ -158,7 +159,7 @@ impl Choice {
         let first = then.len();
         let mut calls = then;
         calls.extend(otherwise);
-        Choice { compares, calls, first }
+        Choice { compares: compares.into(), calls, first }
     }
 
     /// The conditions.
@@ -213,7 +214,7 @@ impl Choice {
         let calls = reader.list(MAX_SHORT_CALLS, Call::take)?;
         let value = reader.varint()?;
         match usize::try_from(value) {
-            Ok(first) if first <= calls.len() => Ok(Choice { compares, calls, first }),
+            Ok(first) if first <= calls.len() => Ok(Choice { compares: compares.into(), calls, first }),
             _ => Err(DecodeError::TooLarge { what: "first list", value, limit: calls.len() as u64 }),
         }
     }

@@ -107,11 +107,6 @@ impl Batch {
         size_of_val(&self.records[..]) + self.packed.len() + size_of_val(&self.large[..]) + self.large_bytes
     }
 
-    fn has_room_for(&self, later: &Batch) -> bool {
-        self.records.len() + later.records.len() <= self.records.capacity()
-            && self.packed.len() + later.packed.len() <= self.packed.capacity()
-    }
-
     fn last_revision(&self) -> u64 {
         self.records.last().map_or(0, |record| record.revision)
     }
@@ -363,6 +358,8 @@ struct Kept {
     epochs: VecDeque<Arc<SlotEpoch>>,
     /// Memory of a batch that is gone.
     spare: Batch,
+    /// Whether the last publication was short. A longer one would be copied to make room in it.
+    was_short: bool,
 }
 
 impl Kept {
@@ -370,7 +367,15 @@ impl Kept {
     fn after(epoch: SlotEpoch) -> Kept {
         let next = epoch.index + 1;
         let epochs = [Arc::new(epoch)].into();
-        Kept { batches: VecDeque::new(), bytes: 0, oldest: next, next, epochs, spare: Batch::default() }
+        Kept {
+            batches: VecDeque::new(),
+            bytes: 0,
+            oldest: next,
+            next,
+            epochs,
+            spare: Batch::default(),
+            was_short: false,
+        }
     }
 
     /// Adds the changes of a publication: to the last batch, if that has at most `joined` bytes
@@ -378,12 +383,9 @@ impl Kept {
     fn add(&mut self, batch: &mut Batch, joined: usize) {
         let bytes = batch.filled_bytes();
         let is_short = bytes <= joined / 8;
-        // A batch that grows is copied, too.
-        let takes = |last: &Batch| {
-            let filled = last.filled_bytes();
-            filled + bytes <= joined && (filled <= joined / 8 || last.has_room_for(batch))
-        };
-        let last = self.batches.back_mut().filter(|last| is_short && takes(last));
+        let may_join = is_short && self.was_short;
+        self.was_short = is_short;
+        let last = self.batches.back_mut().filter(|last| may_join && last.filled_bytes() + bytes <= joined);
         let has_room = last.is_some();
         if let Some(last) = last.and_then(Arc::get_mut) {
             self.bytes -= last.bytes();
@@ -395,7 +397,8 @@ impl Kept {
             std::mem::take(batch)
         } else {
             // The memory is for a batch that others will join.
-            let mut new = if has_room { Batch::default() } else { std::mem::take(&mut self.spare) };
+            let mut new =
+                if has_room || !may_join { Batch::default() } else { std::mem::take(&mut self.spare) };
             new.append(batch);
             new
         };

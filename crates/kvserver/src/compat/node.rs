@@ -157,7 +157,11 @@ impl Backend for Node {
         reply_bytes: usize,
         mode: ReadMode,
     ) -> Vec<Result<Reply, KvError>> {
-        convert(self.api().run(programs, &self.api().options(deadline, reply_bytes, mode), Port::Plain))
+        convert(
+            self.api()
+                .run(programs, &self.api().options(deadline, reply_bytes, mode), Port::Plain)
+                .into_vec(),
+        )
     }
 
     fn takes_programs(&self) -> bool {

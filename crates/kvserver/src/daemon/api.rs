@@ -21,7 +21,7 @@ use kv_node::forward::leaders::LeaderCache;
 use kv_node::forward::reads::{FollowerReads, LocalReads};
 use kv_node::forward::scan::Scanner;
 use kv_node::group::cross_slot::CrossSlotCounters;
-use kv_node::group::{Answer, Group, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
+use kv_node::group::{Answer, Answers, Group, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
 use kv_node::peers::broadcast::Heard;
 use kv_node::peers::connections::Peers;
 use kv_node::peers::health::FailureDetector;
@@ -75,7 +75,7 @@ pub(crate) struct Api {
 impl Serve for Api {}
 
 impl Execute for Api {
-    fn run(&self, programs: &[Program], options: &RequestOptions, port: Port) -> Vec<Answer<Program>> {
+    fn run(&self, programs: &[Program], options: &RequestOptions, port: Port) -> Answers {
         self.shards.run(programs, options, port)
     }
 

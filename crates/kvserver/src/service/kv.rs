@@ -103,7 +103,7 @@ impl KvService {
 
     /// Executes the first programs of a clerk's batch, in whichever shards have their keys.
     pub(super) fn route_programs(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
-        self.measured(batch, options.forwarding, || self.shards.run(batch, &options, Port::Plain))
+        self.measured(batch, options.forwarding, || self.shards.run(batch, &options, Port::Plain).into_vec())
     }
 
     /// Executes the first programs of another node's batch in this shard.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Stock;
 use fiber_runtime::time;
-use kv_node::group::RequestOptions;
+use kv_node::group::{Answers, RequestOptions};
 use kv_node::shards::Port;
 use kv_node::traces::{Traces, names};
 use kv_process::metrics::Sample;
@@ -232,17 +232,11 @@ impl ClientConnection<'_> {
 
     /// Has the node execute the first of some programs, or refuses them.
     #[inline(always)]
-    fn run_first(&mut self, programs: &[Program], mode: ReadMode) -> Vec<Answer> {
-        let mut answers = match self.admit(programs) {
+    fn run_first(&mut self, programs: &[Program], mode: ReadMode) -> Answers {
+        match self.admit(programs) {
             Ok((count, deadline)) => self.run_admitted(&programs[..count], deadline, mode),
-            Err(error) => return self.refusals(error, programs.len()),
-        };
-        for (program, answer) in programs.iter().zip(&mut answers) {
-            if let Ok(reply @ Reply::Array(_)) = answer {
-                legacy::restore_types(program, reply);
-            }
+            Err(error) => self.refusals(error, programs.len()).into(),
         }
-        answers
     }
 
     #[cold]
@@ -250,20 +244,20 @@ impl ClientConnection<'_> {
         vec![Err(error); if self.outage.is_some() { 1 } else { programs }]
     }
 
-    fn run_admitted(&mut self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Vec<Answer> {
+    fn run_admitted(&mut self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Answers {
         let node = &*self.server.node;
         let options = self.options(deadline, mode);
         if let Some(local) = &mut self.session.local_reads
             && self.server.access.knew_users()
             && let Some(answers) = node.cluster().and_then(|it| it.read_local(programs, local, options))
         {
-            return answers;
+            return answers.into();
         }
         self.session.note_leaders_reply();
         if node.takes_programs() {
             node.run(programs, &options, self.port)
         } else {
-            self.run_legacy(programs, &options)
+            self.run_legacy(programs, &options).into()
         }
     }
 
@@ -274,7 +268,7 @@ impl ClientConnection<'_> {
             programs,
             |batch| node.execute(batch, *options),
             |from, limit| node.scan(from, limit, *options),
-            |programs| node.run(programs, options, self.port),
+            |programs| node.run(programs, options, self.port).into_vec(),
         )
     }
 
@@ -305,11 +299,11 @@ impl ClientConnection<'_> {
             }
             answered += self.execute_first(batch, planned, answered, mode)?;
         }
-        planned.clear();
         Ok(())
     }
 
     /// Executes the next requests, from position `first` on. Returns how many have their replies.
+    /// After the last one, the plan is empty.
     #[inline(never)]
     fn execute_first(
         &mut self,
@@ -320,25 +314,33 @@ impl ClientConnection<'_> {
     ) -> Result<usize, Disconnected> {
         self.wait_for_turn()?;
         let start = time::recent();
-        let answers = &self.run_first(&planned.programs[first..], mode);
+        let programs = &planned.programs[first..];
+        let answers = &mut self.run_first(programs, mode)[..];
+        let mut has_errors = false;
+        for (program, answer) in programs.iter().zip(&mut *answers) {
+            match answer {
+                Ok(reply @ Reply::Array(_)) => legacy::restore_types(program, reply),
+                Ok(_) => {}
+                Err(_) => has_errors = true,
+            }
+        }
         let count = answers.len();
         let end = time::now();
         let took = Sample::of(end.saturating_duration_since(start));
         self.server.metrics.duration.add(took, count as u64);
-        assert!(
-            (1..=planned.len() - first).contains(&count),
-            "{count} answers to {} requests",
-            planned.len() - first
-        );
-        if took.nanos < STALL_NANOS && answers.iter().all(Result::is_ok) {
+        assert!((1..=programs.len()).contains(&count), "{count} answers to {} requests", programs.len());
+        if took.nanos < STALL_NANOS && !has_errors {
             self.session.pipeline.renew();
         } else {
-            self.note_trouble(&planned.programs[first..][..count], answers, start, took);
+            self.note_trouble(&programs[..count], answers, start, took);
         }
         if self.server.statistics.may_be_slow(took.nanos) {
             self.note_slow(batch, planned, [start, end], took);
         }
         self.encode(batch, planned, answers, took)?;
+        if first + count == planned.len() {
+            planned.clear();
+        }
         Ok(count)
     }
 
@@ -466,8 +468,11 @@ impl ClientConnection<'_> {
             if !is_next {
                 break;
             }
-            let input = stock.clone_of(batch.input(), batch.len() - end);
-            self.add_command(Received::new(input, self.checked(batch, end, row)), planned);
+            let command = self.checked(batch, end, row);
+            self.add_command(
+                Received::new(stock.clone_of(batch.input(), batch.len() - end), command),
+                planned,
+            );
             end += 1;
         }
         match planned.steps.last_mut() {
