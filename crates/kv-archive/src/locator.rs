@@ -337,7 +337,7 @@ impl<'a> Locator<'a> {
         Ok(point)
     }
 
-    /// Returns the last entry of `next` up to a time, if that adds writes to the history of `ended`.
+    /// Returns the last entry of `next` up to a time, if that adds writes to those of `ended`.
     fn in_flight(&self, ended: &Range, next: &Range, time_ms: u64) -> io::Result<Option<Index>> {
         if differ(self.bucket, self.shard, [ended.timeline(), next.timeline()])? {
             return Ok(None);

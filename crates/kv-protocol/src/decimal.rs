@@ -67,7 +67,7 @@ pub(crate) fn parse_eight(digits: [u8; 8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::table::words::parse_integer;
+    use crate::table::parse_integer;
 
     #[test]
     fn integers_of_each_length_are_written_and_read_as_by_std() {
