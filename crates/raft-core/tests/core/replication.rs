@@ -638,10 +638,14 @@ fn two_leaders_in_one_term_are_fatal() {
 /// flight.
 #[test]
 fn a_large_probe_is_not_repeated_with_each_heartbeat() {
+    [1 << 10, 40 << 10, 1 << 20].into_iter().for_each(assert_probe_is_sent_once);
+}
+
+fn assert_probe_is_sent_once(bytes: usize) {
     let mut node = Node::fresh(2);
     node.lead_steadily();
     node.step(Event::Unreachable { peer: id(2) });
-    node.step(Event::Propose { tag: 1, commands: vec![vec![0; 1 << 20].into()] });
+    node.step(Event::Propose { tag: 1, commands: vec![vec![0; bytes].into()] });
     let entries_after_heartbeat = |node: &mut Node| {
         node.tick(1);
         let appends =

@@ -54,7 +54,8 @@ pub(super) struct Leader {
 const REMOVED_TIMEOUTS: u32 = 4;
 
 /// A larger probe without an answer is not sent again with each heartbeat: it may be in flight.
-const MAX_REPEATED_BYTES: u64 = 64 << 10;
+/// Heartbeats overtake it, so on a slow link its copies would pile up faster than they leave.
+const MAX_REPEATED_BYTES: u64 = 512;
 
 /// A leadership transfer that is in progress (thesis §3.10).
 #[derive(Clone, Copy, Debug)]
