@@ -281,6 +281,7 @@ pub(crate) fn range_of(bases: Vec<Stored>, logs: Vec<Stored>, last: Index) -> Ra
     let is_dated = |it: &&Stored| it.name.time_ms > 0 || it.name.last == last;
     let mut readings = Vec::from_iter(logs.iter().filter(is_dated).map(|log| reading(log.name)));
     readings.shared_sort_by_key(|it| (it.last, it.time_ms, it.source == Source::Marker));
+    date_overlaps(&mut readings, &logs);
     let base = bases[0].name;
     let first = readings.partition_point(|reading| reading.last < base.last);
     let is_between = base.time_ms < readings[first].time_ms
@@ -293,4 +294,23 @@ pub(crate) fn range_of(bases: Vec<Stored>, logs: Vec<Stored>, last: Index) -> Ra
     let until_ms = clock::peak(newest);
     let from_ms = Some(readings[first].time_ms).filter(|it| *it <= until_ms).unwrap_or(newest[0].time_ms);
     Range { from_ms, until_ms, last, bases, logs, readings }
+}
+
+/// A writer without a leader dates an object by its entries, or by the newest object that it knows.
+/// If it has missed the objects of another writer, that is no set-back: it gets their time.
+fn date_overlaps(readings: &mut [Reading], logs: &[Stored]) {
+    let falls = |from: &Reading, to: &Reading| to.time_ms.saturating_add(clock::TOLERANCE_MS) < from.time_ms;
+    for at in 1..readings.len() {
+        let (before, own) = (readings[at - 1], readings[at]);
+        if own.source != Source::Entries || !falls(&before, &own) {
+            continue;
+        }
+        let object = logs.iter().find(|it| (it.name.last, it.name.time_ms) == (own.last, own.time_ms));
+        let after = object.map_or(own.last, |it| it.name.after());
+        let known = readings[..at].iter().rfind(|it| it.last <= after);
+        if known.is_none_or(|known| !falls(known, &own)) {
+            let repeated = readings[at..].iter_mut().take_while(|it| it.time_ms == own.time_ms);
+            repeated.for_each(|it| it.time_ms = before.time_ms);
+        }
+    }
 }

@@ -206,6 +206,22 @@ fn a_time_that_the_clock_has_shown_twice_is_refused_with_both_revisions() {
 }
 
 #[test]
+fn a_writer_that_has_missed_the_objects_of_another_one_sets_no_clock_back() {
+    let overlapped_by = |objects: &[(u64, &str)]| {
+        let archive = Archive::new();
+        archive.write(timeline(1), &[(100, "a@99"), (108, "b@104"), (112, "")]);
+        archive.write(timeline(1), &[&[(100, "a@99")], objects].concat());
+        archive
+    };
+    let archive = overlapped_by(&[(105, "b@104 c@105"), (105, "d"), (130, "e@120")]);
+    assert_eq!([103, 104, 110, 119, 120].map(|it| archive.at(it, &[])), [1, 2, 4, 4, 5].map(Ok));
+    assert_eq!(overlapped_by(&[(105, "b@104 c@105")]).at(110, &[]), Ok(3));
+
+    let set_back = overlapped_by(&[(105, "b@104 c@105"), (107, "d@106"), (130, "e@120")]);
+    set_back.assert_refuses(110, "the clock of the cluster was set back");
+}
+
+#[test]
 fn a_write_in_the_first_object_after_a_set_back_is_a_candidate() {
     let ahead = [(100, "a@99"), (104, ""), (706, ""), (130, "b@115")];
     Archive::new().write(timeline(1), &ahead).assert_refuses(120, "--at-revision 1 or --at-revision 2");
