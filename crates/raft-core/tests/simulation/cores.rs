@@ -42,7 +42,7 @@ fn five_cores_stay_safe_and_recover() {
 #[test]
 fn the_members_change_at_any_moment() {
     let (mut total, mut all_changes) = (Summary::default(), 0);
-    let runs = for_each_seed(few_or_all(4, 30), |seed| {
+    let runs = for_each_seed(few_or_all(4, 120), |seed| {
         let mut options = Options::swarm(1 + seed as usize % 4, seed);
         let changes =
             MemberChanges { spares: 5 - options.nodes, every: Duration::from_millis(50 + seed % 7 * 50) };
