@@ -32,7 +32,7 @@ const QUIET_TIME: Duration = Duration::from_secs(4);
 const MAX_ENDS: usize = 4;
 
 /// The number of objects that are listed to see whether a timeline advances.
-const LISTED: usize = 100;
+pub(super) const LISTED: usize = 100;
 
 const IS_COPY: &str = "this node is a copy of a running node that writes the archive. Remove `archive` from its \
     configuration, or name another one, and restart it";

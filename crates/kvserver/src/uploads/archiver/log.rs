@@ -12,8 +12,11 @@ use fiber_runtime::time;
 use kv_archive::clock::TOLERANCE_MS;
 use kv_archive::format::{LogBuilder, Name, Timeline};
 use kv_archive::idle::{IDLE_AFTER_MS, MARKER_PERIOD_MS};
+use kv_archive::objects::list_from;
+use raft_core::core::Index;
 
 use super::Archiver;
+use super::lineage::LISTED;
 use super::position::{Position, Shown};
 use super::progress::Progress;
 
@@ -99,6 +102,17 @@ impl Archiver {
         !builder.is_empty() && self.group.store.view().has_source()
     }
 
+    /// Returns the latest time of the objects from `former` up to the entry `last`. Another writer
+    /// may have added some, and an object with an earlier time would look like a set-back.
+    fn latest_ms(&self, former: Name, last: Index) -> u64 {
+        // The entries matter more than their date, so they are uploaded even without a listing.
+        let objects = list_from(&self.bucket, former.timeline, former.last, LISTED).unwrap_or_default();
+        // A time in the future is from before a set-back.
+        let most_ms = self.group.clock_ms() + TOLERANCE_MS;
+        let counts = |it: &Name| it.timeline == former.timeline && it.last <= last && it.time_ms <= most_ms;
+        objects.iter().map(|it| it.name).filter(counts).map(|it| it.time_ms).fold(former.time_ms, u64::max)
+    }
+
     /// `confirmed_ms` is the clock of the leader, or 0 if the object lacks acknowledged writes.
     fn put(
         &self,
@@ -114,7 +128,11 @@ impl Archiver {
         let has_jumped = |time_ms| time_ms > former_ms.max(complete_ms) + JUMP_MS;
         let own_ms = builder.time_ms().max(confirmed_ms);
         let is_set_back = (builder.sets_back() || confirmed_ms > 0) && own_ms + TOLERANCE_MS < former_ms;
-        let time_ms = if is_set_back { own_ms } else { own_ms.max(former_ms) };
+        let time_ms = match former {
+            _ if is_set_back => own_ms,
+            Some(former) if confirmed_ms == 0 => own_ms.max(self.latest_ms(former, builder.last())),
+            _ => own_ms.max(former_ms),
+        };
         let mut shown = former.map_or(Shown::default(), |_| progress.shown);
         shown.peak_ms = shown.peak_ms.max(former_ms);
         let was_at_peak = former_ms == shown.peak_ms;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
+use kv_archive::format::{Kind, Name};
 
 use crate::archive::{await_moment, date_ms, newest_status, restored};
 use crate::client::Client;
@@ -77,6 +78,31 @@ fn the_archive_stays_current_when_its_writer_dies_or_loses_the_bucket() {
         assert_eq!(value_at(cluster, date_ms() - MAX_LAG.as_millis() as u64).unwrap(), "false");
         assert!(cluster.archive().objects().len() <= objects + 1, "{:?}", cluster.archive().objects());
         assert_eq!(newest_status(cluster, 0).gaps, 0);
+    });
+}
+
+#[test]
+fn a_writer_without_a_leader_dates_no_object_before_the_marker_of_another_writer() {
+    scenario(3, "election_ms=5000", |cluster| {
+        let archive = cluster.archive();
+        let end = || {
+            let names = archive.objects().into_iter().filter_map(|name| Name::parse(&name));
+            names.filter(|it| it.kind != Kind::Base).max_by_key(|it| (it.last, it.time_ms)).unwrap()
+        };
+        let writer = writer(cluster);
+        let mut client = writer.connect();
+        await_moment(cluster, set(&mut client, "archived"));
+        let known = end();
+        set(&mut client, "applied");
+        assert_eq!(client.call("GET key").text(), "applied");
+        cluster.members(0).iter().filter(|it| it.id != writer.id).for_each(|member| member.freeze());
+
+        let kind = Kind::Log { after: known.last, has_flush: false };
+        let marker = Name { kind, time_ms: date_ms() + 1500, ..known };
+        std::fs::write(archive.path().join(marker.to_string()), "").unwrap();
+        time::sleep(MAX_LAG);
+        assert!(end().last > known.last, "{known}");
+        assert_eq!(end().time_ms, marker.time_ms);
     });
 }
 
