@@ -10,6 +10,9 @@ use crate::wal::segment::SegmentHeader;
 
 use super::{Sealed, Wal};
 
+/// A spare is at most this multiple of the current file, so a log with few writes stays small.
+const GROWTH: u64 = 8;
+
 impl<D: Disk> Wal<D> {
     /// Records the owner of the log, in a new segment. If there is no room for one, the next
     /// segment records it.
@@ -96,13 +99,16 @@ impl<D: Disk> Wal<D> {
     /// Has a spare made if small batches will need one soon. Returns whether a spare saves the
     /// zeros that a batch of `room` would need in the current segment.
     pub(super) fn prepare_spare(&mut self, room: u64) -> bool {
-        let bytes = self.usual_bytes();
+        let bytes = self.usual_bytes().min(GROWTH * self.current.length);
         let Some(filler) = &mut self.filler else { return false };
         if let Some(spare) = filler.take() {
             self.spares.add(spare);
         }
         let needs_zeros = self.current.needs_zeros(room, &self.config);
-        let is_due = needs_zeros || !is_large(room, &self.config) && self.current.position > bytes / 2;
+        // A new file has a single step of zeros, so its successor is begun at once.
+        let ends_soon =
+            self.current.length <= self.config.fill_bytes || self.current.position > self.current.length / 2;
+        let is_due = needs_zeros || !is_large(room, &self.config) && ends_soon;
         if is_due && self.spares.is_empty() && bytes > self.config.fill_bytes {
             filler.begin(&self.disk, &self.dir, self.current.header.segment, bytes);
         }

@@ -124,14 +124,14 @@ fn timed(
 }
 
 #[test]
-fn small_batches_wait_for_zeros_only_once() {
+fn small_batches_never_wait_for_zeros() {
     let config = WalConfig { segment_bytes: 128 << 10, fill_bytes: 8 << 10, ..config() };
     timed(config, |disk, write| {
         let slow = (1..=1000)
             .filter(|index| write(vec![persist(*index, entries(1, *index..=*index, 10))]) > 1)
             .count();
-        // Once for zeros, and once for each further segment. Zeros for all would be 63 times.
-        assert_eq!(slow, segments(disk).len());
+        // Once for each further segment. Zeros for all would be 63 times.
+        assert_eq!(slow, segments(disk).len() - 1);
         assert_eq!(open(&disk.crash()).unwrap().1.last_index(), 1000);
     });
 }
