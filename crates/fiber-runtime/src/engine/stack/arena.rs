@@ -12,9 +12,10 @@ use super::{CLASSES, FiberStack, guard_size, slot_size};
 use crate::spin::Spin;
 use crate::sys;
 
-/// A chunk reserves this many slots, at least [`MIN_CHUNK`] bytes.
+/// A chunk reserves this many slots, but from [`MIN_CHUNK`] to [`MAX_CHUNK`] bytes.
 const CHUNK_SLOTS: usize = 256;
 const MIN_CHUNK: usize = 64 << 20;
+const MAX_CHUNK: usize = 128 << 20;
 
 /// `MADV_GUARD_INSTALL`, Linux 6.13; not yet in libc.
 const MADV_GUARD_INSTALL: i32 = 102;
@@ -44,7 +45,8 @@ pub(super) fn carve(class: u8) -> io::Result<FiberStack> {
         }
         // Mapping is a system call, so it happens outside the lock. Two threads may both map; the
         // later chunk wins and the rest of the other is never used: address space, not memory.
-        let (start, length) = reserve((slot * CHUNK_SLOTS).max(MIN_CHUNK), slot)?;
+        let (start, length) =
+            reserve((slot * CHUNK_SLOTS).clamp(MIN_CHUNK, MAX_CHUNK).next_multiple_of(slot), slot)?;
         // Huge pages would make one touched byte cost 2 MiB. Kernels without them answer EINVAL,
         // which is as good. SAFETY: the range was mapped just now and is not used yet; the advice
         // changes neither contents nor access.
