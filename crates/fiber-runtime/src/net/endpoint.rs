@@ -59,6 +59,7 @@ impl Limit {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn set_deadline(&self, deadline: Option<Instant>) {
         if deadline.is_some() || self.is_set.load(Ordering::Relaxed) {
             self.change(|limit| limit.1 = deadline);

@@ -84,6 +84,7 @@ macro_rules! impl_read_limit {
         }
 
         /// Until when receiving calls may wait, all together. Ends in `ErrorKind::TimedOut`.
+        #[inline]
         pub fn set_read_deadline(&self, deadline: Option<std::time::Instant>) {
             self.endpoint.read_limit.set_deadline(deadline);
         }

@@ -240,6 +240,11 @@ impl Output {
     /// A bulk string, copied.
     #[inline]
     pub fn bulk(&mut self, value: &[u8]) {
+        self.copy(value);
+    }
+
+    #[inline(always)]
+    fn copy(&mut self, value: &[u8]) {
         self.header(b'$', value.len());
         self.raw(value);
         self.crlf();
@@ -248,7 +253,7 @@ impl Output {
     /// A bulk string, shared when it is long.
     #[inline(always)]
     pub fn value(&mut self, value: &Bytes) {
-        if value.len() < LARGE_BYTES { self.bulk(value) } else { self.share(value) }
+        if value.len() < LARGE_BYTES { self.copy(value) } else { self.share(value) }
     }
 
     fn share(&mut self, value: &Bytes) {

@@ -1,8 +1,7 @@
 //! The words of a request.
 
-use crate::decimal::parse_eight;
-
 use crate::command::received::Received;
+use crate::decimal::parse_eight;
 
 /// The words of a request, wherever they are stored.
 pub trait AsWords {

@@ -260,6 +260,7 @@ pub fn try_current() -> Option<Fiber> {
 ///
 /// # Panics
 /// Outside a fiber.
+#[inline]
 #[track_caller]
 pub fn current() -> Fiber {
     try_current().expect("fiber_runtime::current() is called in a fiber")

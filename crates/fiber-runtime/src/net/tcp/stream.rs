@@ -104,6 +104,7 @@ impl TcpStream {
     ///
     /// # Errors
     /// As a read.
+    #[inline]
     pub fn read_append(&self, buffer: &mut Vec<u8>, max: usize) -> io::Result<usize> {
         // The kernel would wait for a byte to put nowhere.
         if max == 0 {
