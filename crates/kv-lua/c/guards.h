@@ -44,6 +44,8 @@ void kv_lua_note_string(lua_State *L, size_t bytes);
 #ifdef lbaselib_c
 #define lua_resume(coroutine, arguments) \
     (kv_lua_hurry(L), kv_lua_hurry(coroutine), lua_resume(coroutine, arguments))
+/* One call of the collector can visit all data. */
+#define lua_gc(L, what, data) (kv_lua_hurry(L), lua_gc(L, what, data))
 #endif
 
 #ifdef lstring_c
@@ -57,7 +59,7 @@ static const size_t l = 0;
 #define for(...) for (step = (l >> 12) + 1, __VA_ARGS__)
 /* This file copies only the bytes of a new string. Short strings do not change the pace. */
 #define memcpy(to, from, bytes) \
-    ((bytes) >= 1 << 19 ? kv_lua_note_string(L, bytes) : (void)0, memcpy(to, from, bytes))
+    ((bytes) >= 1 << 14 ? kv_lua_note_string(L, bytes) : (void)0, memcpy(to, from, bytes))
 #endif
 
 /*

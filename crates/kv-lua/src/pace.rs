@@ -16,9 +16,10 @@ use crate::stack::State;
 
 /// Decides whether the script of this thread may go on.
 pub trait Meter {
-    /// Returns false to stop the script. `used_bytes` is the memory of its virtual machine.
+    /// Returns false to stop the script. `used_bytes` is the memory of its virtual machine, and
+    /// `has_long_string` says whether that has ever had a string of 16 KiB or more.
     /// A panic in this function aborts the process.
-    fn may_go_on(used_bytes: usize) -> bool;
+    fn may_go_on(used_bytes: usize, has_long_string: bool) -> bool;
 }
 
 /// Steps between two checks while the data is small.
@@ -48,7 +49,8 @@ unsafe extern "C-unwind" {
     fn luaS_newlstr(state: State, text: *const c_char, length: usize) -> *mut c_void;
 }
 
-/// Lets `M` stop all code that `lua` runs or compiles from now on.
+/// Lets `M` stop all code that `lua` runs or compiles from now on. `lua` is new, and replaces the
+/// former virtual machine of this thread.
 ///
 /// The code fails with a memory error, for which Lua calls no error handler. If a script catches
 /// the error, its next instruction fails again.
@@ -56,6 +58,7 @@ unsafe extern "C-unwind" {
 /// # Errors
 /// Lua has no memory.
 pub fn limit<M: Meter>(lua: &Lua) -> Result<()> {
+    LONGEST_STRING_BYTES.set(0);
     // SAFETY: `exec_raw` passes a live thread. New coroutines inherit its hook.
     unsafe { lua.exec_raw((), |state| set_hook(state, check::<M>, MAX_STEPS)) }
 }
@@ -83,7 +86,7 @@ unsafe fn set_hook(state: State, hook: ffi::lua_Hook, steps: usize) {
 unsafe extern "C-unwind" fn check<M: Meter>(state: State, _: *mut ffi::lua_Debug) {
     /// The ABI keeps a panic out of Lua's frames.
     extern "C" fn may_go_on<M: Meter>(used_bytes: usize) -> bool {
-        M::may_go_on(used_bytes)
+        M::may_go_on(used_bytes, LONGEST_STRING_BYTES.get() > 0)
     }
     // SAFETY: counting the memory raises nothing. A memory error needs no value on the stack.
     unsafe {
@@ -166,6 +169,10 @@ unsafe extern "C-unwind" fn kv_lua_resize_table(
     old_bytes: usize,
     new_bytes: usize,
 ) -> *mut c_void {
+    if block.is_null() && new_bytes == 0 {
+        // Lua also allocates and frees the empty parts of a table.
+        return block;
+    }
     // SAFETY: the arguments are those that Lua has for this call.
     unsafe {
         if new_bytes >= LARGE_TABLE_BYTES {

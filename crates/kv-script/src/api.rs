@@ -184,6 +184,8 @@ fn log(lua: &Lua, _: &Settings, arguments: &[Value]) -> Result<Value> {
         return Err(refusal("redis.log() requires two arguments or more."));
     };
     let level = number(lua, level).ok_or_else(|| refusal("First argument must be a number (log level)."))?;
+    // A line cannot be taken back if the script runs again.
+    meter::end_trial()?;
     let mut parts = Vec::new();
     let mut bytes = 0;
     for part in &arguments[1..] {

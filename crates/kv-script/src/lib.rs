@@ -1,7 +1,7 @@
 //! Scripts in Lua: `EVAL` and its relatives.
 //!
-//! A script runs at the leader, on a thread that runs no fibers. Only the effects of its commands
-//! reach the log, so it need not be deterministic.
+//! A script runs at the leader, in a [trial] or on a thread that runs no fibers. Only the effects
+//! of its commands reach the log, so it need not be deterministic.
 //!
 //! ```text
 //!   redis ──► run ──► Engine ──► kv_lua ──► Lua ──► kv_lua ──► api ──► Commands::call
@@ -26,6 +26,8 @@ mod libraries;
 mod message;
 
 mod meter;
+
+pub mod trial;
 
 mod numbers;
 
@@ -102,6 +104,9 @@ pub struct ScriptLimits {
     pub budget: Arc<Budget>,
     /// Whether the scripts run beside the executor, as a few others may.
     pub is_reader: bool,
+    /// Whether the scripts run in a [trial], which ends with [`Stop::Late`]. Their fiber must be
+    /// shielded, because a cancellation cannot unwind through Lua.
+    pub is_trial: bool,
 }
 
 impl ScriptLimits {
@@ -113,7 +118,15 @@ impl ScriptLimits {
         if self.is_killed() {
             return Some(Stop::Killed);
         }
-        (meter::now(self.clock) >= self.until).then_some(Stop::Late)
+        self.go_on().is_none().then_some(Stop::Late)
+    }
+
+    /// Returns the time, or `None` if the script is late. In a trial, other fibers may run first.
+    #[inline]
+    pub fn go_on(&self) -> Option<Instant> {
+        let clock = || meter::now(self.clock);
+        let now = if self.is_trial { trial::take_turn(clock)? } else { clock() };
+        (now < self.until).then_some(now)
     }
 }
 

@@ -13,7 +13,7 @@ use kv_values::budget::{self, Part, SMALL_BYTES, Scratch};
 use kv_values::clock::Clock;
 use mlua::{Lua, Value};
 
-use crate::{ScriptLimits, Stop};
+use crate::{ScriptLimits, Stop, trial};
 
 /// The error that a script gets when it is stopped.
 const STOPPED: &str = "the script was stopped";
@@ -62,6 +62,7 @@ thread_local! {
 pub fn begin_program() {
     STOP.set(None);
     SIMULATED.take();
+    trial::begin();
 }
 
 /// The time for a script. A simulated clock stands still while code runs, so there a script pays
@@ -131,9 +132,10 @@ impl Drop for Footprint {
 pub(crate) struct Machine;
 
 impl kv_lua::Meter for Machine {
-    fn may_go_on(used_bytes: usize) -> bool {
+    fn may_go_on(used_bytes: usize, has_long_string: bool) -> bool {
         GROWTH.set(used_bytes.saturating_sub(BASE.get()));
-        hold(0).is_ok() && check().is_ok()
+        let has_short_steps = used_bytes <= trial::MAX_MACHINE_BYTES && !has_long_string;
+        (has_short_steps || end_trial().is_ok()) && hold(0).is_ok() && check().is_ok()
     }
 }
 
@@ -146,9 +148,18 @@ pub(crate) fn hold(bytes: usize) -> mlua::Result<()> {
 
 #[cold]
 fn charge(bytes: usize) -> mlua::Result<()> {
+    if bytes > trial::MAX_BYTES {
+        end_trial()?;
+    }
     let charge = |it: &ScriptLimits| SCRATCH.with_borrow_mut(|own| own.set(&it.budget, Part::Scripts, bytes));
     let fits = LIMITS.with_borrow(|limits| limits.as_ref().is_none_or(charge));
     if fits { Ok(()) } else { Err(stop(Stop::Budget)) }
+}
+
+/// Fails if the script runs in a trial.
+pub(crate) fn end_trial() -> mlua::Result<()> {
+    let is_trial = LIMITS.with_borrow(|limits| limits.as_ref().is_some_and(|it| it.is_trial));
+    if is_trial { Err(stop(Stop::Late)) } else { Ok(()) }
 }
 
 /// Ends the script. It has had no effect.

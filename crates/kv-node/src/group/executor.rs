@@ -39,7 +39,7 @@ use raft_core::replica::Appender;
 use super::eviction::Policy;
 use super::operation::{Answer, Operation};
 use super::presence::BlockedClients;
-use super::scripts::{Context, Texts};
+use super::scripts::{Context, Texts, Trials};
 use super::{Group, from_read};
 use old_members::Speculation;
 use replies::{Executed, Replies};
@@ -65,6 +65,9 @@ const IDLE: Duration = Duration::from_millis(200);
 /// The room that the log must have before the next blocked client is served.
 const SERVING_BYTES: usize = 1 << 20;
 
+/// The stack of the executor. Lua needs as much as a thread has.
+pub(super) const STACK_BYTES: usize = 2 << 20;
+
 type Jobs = VecDeque<Box<dyn Task>>;
 
 /// Batches that build on each other, in one term.
@@ -83,6 +86,7 @@ struct Executor<'a> {
     pipeline: Option<Pipeline>,
     pipelines: u64,
     room: Room,
+    trials: Trials,
     /// Memory for the entry that is being made.
     entry: Vec<u8>,
     /// Memory for [`Output::entries`].
@@ -103,6 +107,7 @@ pub(super) fn run(group: &Group) {
         pipeline: None,
         pipelines: 0,
         room: Room::default(),
+        trials: Trials::default(),
         entry: Vec::new(),
         entries: Packer::default(),
         blocked_clients: BlockedClients::default(),
@@ -187,6 +192,7 @@ impl Executor<'_> {
                 operations = MAX_PROGRAMS.min(operations + head.operations);
                 payload_bytes += head.payload_bytes;
             }
+            let has_trials = needs_lua && self.trials.begin_batch(time::now());
             let Pipeline { number, appender, pending, time, speculation } = &mut pipeline;
             let mut execute = || {
                 let write_batch = WriteBatch::for_reads(&pin, &summary, now, bounds).for_writes(
@@ -222,6 +228,7 @@ impl Executor<'_> {
                     group,
                     blocked_clients,
                     room: &mut self.room,
+                    trials: has_trials.then_some(&mut self.trials),
                     version,
                     full_disk,
                     entry_bytes,
@@ -233,7 +240,9 @@ impl Executor<'_> {
             };
             group.liveness.set_executing(true);
             pace::take_time(Work::Execute);
-            if needs_lua {
+            if has_trials {
+                fiber_runtime::shielded(execute)
+            } else if needs_lua {
                 runtime::offload_scripts(Some(&group.script_thread), execute)
             } else {
                 execute()
@@ -332,6 +341,8 @@ pub(super) struct JobBatch<'a> {
     group: &'a Group,
     blocked_clients: &'a mut BlockedClients,
     room: &'a mut Room,
+    /// Set if its scripts run on the fiber of the executor.
+    trials: Option<&'a mut Trials>,
     version: u16,
     full_disk: Option<&'a str>,
     /// The longest entry.
@@ -347,9 +358,9 @@ impl JobBatch<'_> {
     fn run(mut self, jobs: &mut Jobs) {
         let end = time::now() + BATCH_TIME;
         while let Some(mut job) = jobs.pop_front() {
+            let is_awaited = job.take();
             let head = job.head();
             let needs_lua = head.needs_lua;
-            let is_awaited = job.take();
             if is_awaited {
                 // A script may take long, and the spans of a trace belong to one job.
                 let trace = head.trace.clone();
@@ -363,17 +374,24 @@ impl JobBatch<'_> {
                 }
                 let deadline = head.deadline;
                 let entries_before = self.output.entries.len();
-                job.run(&mut self);
+                let has_answers = job.run(&mut self);
                 if self.output.entries.len() > entries_before {
                     self.output.note_deadline(deadline);
                 }
-                self.output.jobs.push(job);
+                if has_answers {
+                    self.output.jobs.push(job);
+                } else {
+                    // Blocked clients may have been served before it.
+                    self.output.note_deadline(deadline);
+                    jobs.push_front(job);
+                }
                 if let Some(trace) = trace {
                     trace.in_scope(|| self.flush());
                 }
             }
             let goes_on = |next: &Head| self.takes(next.is_opaque) && self.output.has_room(next);
             if self.output.bytes >= BATCH_BYTES
+                || self.needs_thread()
                 || ((needs_lua || self.write_batch.has_taken_turn()) && time::now() >= end)
                 || !jobs.front().is_some_and(|next| goes_on(next.head()))
             {
@@ -381,6 +399,11 @@ impl JobBatch<'_> {
             }
         }
         self.flush();
+    }
+
+    /// Whether the last operation must be executed again, on the thread for scripts.
+    fn needs_thread(&self) -> bool {
+        self.trials.as_deref().is_some_and(Trials::have_ended)
     }
 
     /// Queues the entries and the jobs so far.
@@ -430,6 +453,8 @@ impl JobBatch<'_> {
     /// Executes one operation: all of it, or nothing if it passes a limit. Keys are evicted before
     /// it, and blocked clients are served after it, in entries of their own. Its answer is added to
     /// those of its job, of which the first `logged` end with the last one that has an entry.
+    ///
+    /// Returns `None`, and adds no answer, if the operation needs the thread for scripts.
     #[inline(always)]
     pub(super) fn execute<T: Operation>(
         &mut self,
@@ -437,7 +462,7 @@ impl JobBatch<'_> {
         head: &Head,
         answers: &mut Vec<Answer<T>>,
         logged: usize,
-    ) -> Appended {
+    ) -> Option<Appended> {
         let mut may_evict = self.room.policy().is_some();
         if may_evict {
             self.evict_excess();
@@ -445,6 +470,12 @@ impl JobBatch<'_> {
         let mut is_repeated = false;
         let texts = loop {
             let texts = self.attempt(operation, head, answers);
+            if self.needs_thread() {
+                answers.pop();
+                self.write_batch.take_stop();
+                self.write_batch.undo();
+                return None;
+            }
             match self.postponement(operation, may_evict) {
                 None => break texts,
                 Some(Postponed::ForMemory(bytes)) => {
@@ -459,7 +490,7 @@ impl JobBatch<'_> {
         if self.blocked_clients.has_ready() {
             self.serve_clients(head.origin.request_id);
         }
-        appended
+        Some(appended)
     }
 
     /// Serves the blocked clients whose keys have changed, as far as the log has room.
@@ -513,6 +544,7 @@ impl JobBatch<'_> {
             deadline: head.deadline,
             version: self.version,
             has_lua: head.needs_lua,
+            trials: self.trials.as_deref_mut(),
             texts: None,
             has_missed: false,
         };

@@ -45,6 +45,7 @@ pub(super) struct Job<T: Operation> {
     answers: Vec<Answer<T>>,
     /// For the answers, if they are not small.
     charge: Option<Charge>,
+    is_taken: bool,
     has_entries: bool,
     /// Answers that the log gives: their positions in `answers`, and those of their entries.
     from_log: Vec<(usize, usize)>,
@@ -83,6 +84,7 @@ impl<T: Operation> Job<T> {
             reply_bytes,
             answers,
             charge: None,
+            is_taken: false,
             has_entries: false,
             from_log: Vec::new(),
             reply,
@@ -96,15 +98,17 @@ impl<T: Operation> Task for Job<T> {
         &self.head
     }
 
-    fn take(&self) -> bool {
-        self.reply.take()
+    fn take(&mut self) -> bool {
+        self.is_taken = self.is_taken || self.reply.take();
+        self.is_taken
     }
 
-    fn run(&mut self, batch: &mut JobBatch<'_>) {
+    fn run(&mut self, batch: &mut JobBatch<'_>) -> bool {
         assert!(self.answers.is_empty(), "a job with {} answers runs again", self.answers.len());
         if self.head.origin.request_id != 0 && !batch.leaves_receipts(self.head.origin.term) {
             // Its node would conclude that it was not executed.
-            return self.answers.push(Err(Error::refused(Refusal::NotLeader)));
+            self.answers.push(Err(Error::refused(Refusal::NotLeader)));
+            return true;
         }
         let began = time::recent();
         let mut bytes = 0;
@@ -117,7 +121,8 @@ impl<T: Operation> Task for Job<T> {
                 target: "kvserver::group::job",
                 "a batch reaches the executor after its deadline"
             );
-            return self.answers.push(Err(Error::refused(Refusal::DeadlineExceeded)));
+            self.answers.push(Err(Error::refused(Refusal::DeadlineExceeded)));
+            return true;
         }
         let reply_bytes = batch.budget().batch_bytes(self.reply_bytes);
         let operations = &self.operations[..self.head.operations];
@@ -130,7 +135,11 @@ impl<T: Operation> Task for Job<T> {
             if position > 0 && (bytes >= reply_bytes || is_long || !batch.takes(operation.is_opaque())) {
                 break;
             }
-            let appended = batch.execute(operation, &self.head, &mut self.answers, logged);
+            let appended = match batch.execute(operation, &self.head, &mut self.answers, logged) {
+                Some(appended) => appended,
+                None if position == 0 => return false,
+                None => break,
+            };
             if let Appended::Opaque(entry) = appended {
                 self.from_log.push((position, entry));
             }
@@ -153,6 +162,7 @@ impl<T: Operation> Task for Job<T> {
         if bytes >= SMALL_BYTES {
             self.charge = Some(batch.charge_answers(self.answers.iter().map(T::answer_memory).sum()));
         }
+        true
     }
 
     fn finish(mut self: Box<Self>, end: Result<End<'_>, JobError>) {

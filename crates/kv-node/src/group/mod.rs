@@ -228,7 +228,10 @@ impl Group {
         kv_process::runtime::panics::fail_simulation_on_panic();
         runtime::start_reclaimer();
         let fibers: [(_, fn(&Group)); 8] = [
-            (FiberBuilder::new().name("executor").worker(config.worker), executor::run),
+            (
+                FiberBuilder::new().name("executor").stack_size(executor::STACK_BYTES).worker(config.worker),
+                executor::run,
+            ),
             (runtime::in_background("keep-time"), clock::keep_time),
             (runtime::in_background("budget"), budget::keep_current),
             (runtime::in_background("expiry"), expiry::remove_keys),

@@ -73,6 +73,7 @@ impl Group {
             deadline: options.deadline,
             version: if has_lua { self.versions.common() } else { 0 },
             has_lua,
+            trials: None,
             texts: None,
             has_missed: false,
         }

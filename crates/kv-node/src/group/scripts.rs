@@ -1,22 +1,25 @@
 //! Runs the scripts of a program, and stops them. One runs in the executor, a few beside it for
 //! reads.
 //!
-//! The executor's scripts stay on one thread, because each thread has its own virtual machine, and
-//! would compile every script again.
+//! The executor's scripts run on its fiber, as [trials](kv_script::trial), or on one other thread.
+//! Each thread has its own virtual machine, so a pool would compile every script again.
 
+mod trials;
+
+use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Semaphore, Spin};
-use fiber_runtime::{no_yield, time};
+use fiber_runtime::{no_yield, sim, time};
 use kv_config::Password;
 use kv_process::runtime::date::CLOCK;
 use kv_protocol::command::since::RESERVED_SINCE;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::{Error, Program, Refusal, Reply};
-use kv_script::{self, ScriptLimits};
+use kv_script::{self, ScriptLimits, trial};
 use kv_store::acl::{Cache, User};
 use kv_store::keyspace::{RESERVED_DATABASE, USERS, WriteBatch};
 use kv_store::redis::monitor::Monitors;
@@ -27,6 +30,7 @@ use kv_store::redis::{self, Reach, Route};
 use super::Group;
 use super::presence::BlockedClients;
 use crate::group::cross_slot::CrossSlotCounters;
+pub(super) use trials::Trials;
 
 /// Batches whose scripts only read, at a time. Others wait.
 const MAX_READERS: usize = 4;
@@ -37,6 +41,8 @@ const SLOW: Duration = Duration::from_millis(20);
 thread_local! {
     /// Stops the program of this thread.
     static KILLED: Arc<AtomicBool> = Arc::default();
+    /// Whether a program of this thread is in progress. Its state is in thread-locals.
+    static IS_BUSY: Cell<bool> = const { Cell::new(false) };
 }
 
 /// What the scripts of a node share.
@@ -84,7 +90,7 @@ impl Scripts {
         }
     }
 
-    /// Executes a program with scripts, on a thread that runs no fibers.
+    /// Executes a program with scripts. If it ends the [`Trials`], its answer has no meaning.
     #[inline(never)]
     pub(super) fn run(
         &self,
@@ -92,22 +98,30 @@ impl Scripts {
         program: &Program,
         context: &mut Context<'_>,
     ) -> Result<Reply, Error> {
-        let began = time::now();
+        let began = context.trials.as_mut().map_or_else(time::now, |trials| trials.take_turn());
+        let name = redis::name_of_program(program);
+        let is_eval = name.starts_with("eval");
+        let is_trial = context.trials.is_some();
+        if IS_BUSY.get() || (is_trial && !(is_eval && self.may_try(program))) {
+            context.end_trials(began);
+            return Err(Error::refused(Refusal::Overloaded));
+        }
         let killed = KILLED.with(Arc::clone);
         killed.store(false, Ordering::Relaxed);
         // The last tenth of the time is for the reply.
         let left = context.deadline.saturating_duration_since(began);
         let limit = left - Duration::from_nanos(left.as_nanos() as u64 / 10);
-        write_batch.limit_time(CLOCK, limit, Stop::Late);
-        let name = redis::name_of_program(program);
+        let most = if is_trial { trial::MAX_TURNS * trial::TURN } else { limit };
+        write_batch.limit_time(CLOCK, limit.min(most), Stop::Late);
         let is_function = name.starts_with("fcall");
-        let is_one_script = is_function || name.starts_with("eval");
+        let is_one_script = is_function || is_eval;
         let session = Session {
             limits: ScriptLimits {
                 clock: CLOCK,
                 until: began + limit,
                 killed: Arc::clone(&killed),
                 is_reader: context.blocked_clients.is_none(),
+                is_trial,
                 budget: write_batch.budget().cloned().unwrap_or_default(),
             },
             reach: (!is_one_script).then(|| Reach::Within(Route::of(program, false))).into(),
@@ -118,9 +132,19 @@ impl Scripts {
         };
         let program_run = Running { began, until: began + limit, killed: Arc::clone(&killed), is_function };
         self.running.lock(|running| running.push(program_run));
-        // The state of a script is in thread-locals, and all simulated nodes share one thread.
-        let (reply, notes) = no_yield(|| session.run(|| redis::run(write_batch, program)));
+        let run = || session.run(|| redis::run(write_batch, program));
+        IS_BUSY.set(true);
+        // The readers of all simulated nodes share this thread.
+        let (reply, notes) = if is_trial && !sim::is_simulated() { run() } else { no_yield(run) };
+        IS_BUSY.set(false);
         self.running.lock(|running| running.retain(|other| !Arc::ptr_eq(&other.killed, &killed)));
+        let is_late = write_batch.stopped().or(notes.stop) == Some(Stop::Late);
+        if is_trial && is_late && kv_script::now(CLOCK) < began + limit {
+            tracing::debug!(target: "kvserver::group::scripts", "a script runs again on another thread");
+            context.end_trials(began);
+            return Err(Error::refused(Refusal::Overloaded));
+        }
+        notes.counts.iter().for_each(|count| self.environment.count(count));
         if context.version >= RESERVED_SINCE && !notes.texts.is_empty() {
             context.texts.get_or_insert_default().extend(notes.texts);
         }
@@ -138,6 +162,12 @@ impl Scripts {
         }
         notes.stop.into_iter().for_each(|stop| write_batch.stop(stop));
         Ok(reply)
+    }
+
+    /// Whether an `EVAL` is small, and nobody would see it run twice. A function has no trial,
+    /// because its library can keep state.
+    fn may_try(&self, program: &Program) -> bool {
+        program.payload_bytes() <= trial::MAX_BYTES && !self.environment.monitors.are_there()
     }
 
     /// The rights of a user. One that was removed has none.
@@ -200,7 +230,17 @@ pub struct Context<'a> {
     pub(super) version: u16,
     /// Whether this thread may run scripts.
     pub(super) has_lua: bool,
+    /// Set if scripts run on the fiber of the executor.
+    pub(super) trials: Option<&'a mut Trials>,
     /// See [`Notes`](kv_store::redis::session::Notes). Most operations leave none.
     pub(super) texts: Option<Texts>,
     pub(super) has_missed: bool,
+}
+
+impl Context<'_> {
+    fn end_trials(&mut self, began: Instant) {
+        if let Some(trials) = &mut self.trials {
+            trials.end(began, time::now());
+        }
+    }
 }

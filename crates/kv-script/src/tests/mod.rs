@@ -4,6 +4,7 @@ mod errors;
 mod extremes;
 mod faults;
 mod stops;
+mod trials;
 
 use std::time::Duration;
 
@@ -34,6 +35,7 @@ fn limits(time: Duration) -> ScriptLimits {
         killed: Arc::default(),
         budget: Arc::default(),
         is_reader: false,
+        is_trial: false,
     }
 }
 

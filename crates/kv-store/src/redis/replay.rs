@@ -222,6 +222,7 @@ impl Applier {
                 killed: Arc::default(),
                 budget: Arc::default(),
                 is_reader: false,
+                is_trial: false,
             },
             keeps: true,
             reach: None.into(),

@@ -13,7 +13,7 @@ use kv_script::{self, Code, Commands, Invocation};
 use super::renames::Meaning;
 use super::reserved_keys::{keep, kept, names};
 use super::routines::{Rights, Routine, SCRIPTS};
-use super::session::{Permit, Session, session};
+use super::session::{Count, Permit, Session, session};
 use super::spec::*;
 use super::{
     ErrorReply, Local, NO_SUCH_DATABASE, NOT_AN_INTEGER, Reach, Reply, Result, Route, Words, WriteBatch,
@@ -287,7 +287,8 @@ impl Commands for Calls<'_, '_> {
             self.error = Some(message.clone());
         }
         let monitors = &self.session.environment.monitors;
-        if monitors.are_there() {
+        // No trial begins while there is a monitor.
+        if monitors.are_there() && !self.session.limits.is_trial {
             monitors.show(self.database, &"lua", &words, self.session.limits.clock.unix_time());
         }
         reply
@@ -318,8 +319,8 @@ impl Calls<'_, '_> {
     }
 
     fn note_caught_error(&mut self) {
-        if let Some((message, listener)) = self.error.take().zip(self.session.environment.listener.get()) {
-            listener.note_error(&message);
+        if let Some(message) = self.error.take() {
+            self.session.count(Count::CaughtError(message));
         }
     }
 
@@ -341,11 +342,10 @@ impl Calls<'_, '_> {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
         let clock = self.session.limits.clock;
-        let start = kv_script::now(clock);
-        if start >= self.session.limits.until {
+        let Some(start) = self.session.limits.go_on() else {
             self.batch.stop(Stop::Late);
             return Ok(Reply::Null);
-        }
+        };
         self.note_reach(spec, words);
         let now = self.batch.now();
         match spec.run {
@@ -367,10 +367,8 @@ impl Calls<'_, '_> {
             Run::Local(_) => Err(NOT_ALLOWED.into()),
             _ => {
                 let reply = self.on_keys(spec, words);
-                if let Some(listener) = self.session.environment.listener.get() {
-                    let took = clock.now().saturating_duration_since(start);
-                    listener.note_call(spec, took, matches!(reply, Reply::Error(_)));
-                }
+                let took = clock.now().saturating_duration_since(start);
+                self.session.count(Count::Call { spec, took, has_failed: matches!(reply, Reply::Error(_)) });
                 Ok(reply)
             }
         }

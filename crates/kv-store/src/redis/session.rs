@@ -1,16 +1,19 @@
 //! `Session`: what the scripts of one program need beside the write batch.
 //!
 //! The function of a command gets only the write batch and its words. So the group puts the session
-//! into the thread that executes the program, where `EVAL` and its relatives find it.
+//! into the fiber that executes the program, where `EVAL` and its relatives find it.
 
+use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use fiber_runtime::fiber_local;
 use kv_protocol::command::stop::Stop;
 use kv_script::{self, ScriptLimits};
+use smallvec::SmallVec;
 
 use super::monitor::Monitors;
 use super::renames::Renames;
@@ -46,6 +49,22 @@ pub struct Environment {
     pub renames: Renames,
 }
 
+/// What a script adds to the statistics.
+pub enum Count {
+    Call { spec: &'static Spec, took: Duration, has_failed: bool },
+    CaughtError(Cow<'static, str>),
+}
+
+impl Environment {
+    pub fn count(&self, count: &Count) {
+        let Some(listener) = self.listener.get() else { return };
+        match count {
+            Count::Call { spec, took, has_failed } => listener.note_call(spec, *took, *has_failed),
+            Count::CaughtError(message) => listener.note_error(message),
+        }
+    }
+}
+
 /// See the module's documentation.
 pub struct Session {
     pub limits: ScriptLimits,
@@ -60,7 +79,7 @@ pub struct Session {
 }
 
 /// What the scripts of a program leave beside their replies and effects.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Notes {
     /// Texts that `EVALSHA` must find from now on, with their digests.
     pub texts: Vec<(String, Bytes)>,
@@ -70,34 +89,42 @@ pub struct Notes {
     pub stop: Option<Stop>,
     /// What shards would do to the scripts.
     pub cross_slot_effect: Option<CrossSlotEffect>,
+    /// The statistics of a trial, which count unless the program runs again.
+    pub counts: SmallVec<[Count; 2]>,
 }
 
-thread_local! {
-    static SESSION: RefCell<Option<Rc<Session>>> = const { RefCell::new(None) };
+fiber_local! {
+    static SESSION: RefCell<Option<Rc<Session>>> = RefCell::new(None);
 }
 
 impl Session {
-    /// Makes scripts possible on this thread while `body` executes a program.
+    /// Makes scripts possible on this fiber while `body` executes a program.
     pub fn run<T>(self, body: impl FnOnce() -> T) -> (T, Notes) {
         struct End;
         impl Drop for End {
             fn drop(&mut self) {
-                SESSION.take();
+                SESSION.with(RefCell::take);
             }
         }
         let session = Rc::new(self);
         let _end = End;
-        SESSION.set(Some(Rc::clone(&session)));
+        SESSION.with(|own| own.replace(Some(Rc::clone(&session))));
         kv_script::begin_program();
         let result = body();
-        (
-            result,
-            Notes {
-                stop: kv_script::stopped(),
-                cross_slot_effect: session.reach.get().and_then(Reach::effect),
-                ..session.notes.take()
-            },
-        )
+        let mut notes = session.notes.take();
+        notes.stop = kv_script::stopped();
+        notes.cross_slot_effect = session.reach.get().and_then(Reach::effect);
+        (result, notes)
+    }
+
+    /// Adds to the statistics, or to [`Notes::counts`].
+    #[inline]
+    pub(super) fn count(&self, count: Count) {
+        if self.limits.is_trial {
+            self.notes.borrow_mut().counts.push(count);
+        } else {
+            self.environment.count(&count);
+        }
     }
 
     /// Adds a text to [`Notes::texts`].
@@ -111,10 +138,10 @@ impl Session {
     }
 }
 
-/// Returns the session of this thread.
+/// Returns the session of this fiber.
 ///
 /// # Errors
 /// This is no place for scripts.
 pub(super) fn session() -> Result<Rc<Session>> {
-    SESSION.with_borrow(Clone::clone).ok_or("ERR scripts cannot run here".into())
+    SESSION.with(|own| own.borrow().clone()).ok_or("ERR scripts cannot run here".into())
 }

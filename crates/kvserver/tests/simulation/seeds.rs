@@ -63,6 +63,7 @@ const RARE_PATHS: &[&str] = &[
     "a job has the batches of several clients",
     "a job has ended before the batch of a client",
     "a job waits for the job before it",
+    "a script runs again on another thread",
     "a job waits for the clients of the job before it",
     "a connection moves to another worker",
     "a push queue has moved",

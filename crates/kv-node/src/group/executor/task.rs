@@ -13,10 +13,10 @@ pub(in crate::group) trait Task: Send {
     fn head(&self) -> &Head;
 
     /// Returns whether the client still waits. From now on it cannot take the job back.
-    fn take(&self) -> bool;
+    fn take(&mut self) -> bool;
 
-    /// Executes its first operations, at least one.
-    fn run(&mut self, batch: &mut JobBatch<'_>);
+    /// Executes its first operations. Returns false if the first one needs the thread for scripts.
+    fn run(&mut self, batch: &mut JobBatch<'_>) -> bool;
 
     /// Sends the answers, or why there are none.
     fn finish(self: Box<Self>, end: Result<End<'_>, JobError>);

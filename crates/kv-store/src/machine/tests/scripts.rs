@@ -38,6 +38,7 @@ pub(super) fn session() -> Session {
             killed: Arc::default(),
             budget: Arc::default(),
             is_reader: false,
+            is_trial: false,
         },
         keeps: true,
         reach: None.into(),

@@ -10,6 +10,7 @@ use super::scenario;
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout};
 use crate::simulate::concurrently;
+use crate::trace;
 
 const COUNT: &str = r#"EVAL "return redis.call('INCR', KEYS[1])" 1 k"#;
 const READ: &str = r#"EVAL_RO "return redis.call('GET', KEYS[1])" 1 k"#;
@@ -34,6 +35,34 @@ fn an_endless_script_times_out_and_changes_nothing() {
         let reply = client.call(r#"EVAL "redis.call('SET', KEYS[1], 1) while true do end" 1 key"#);
         assert_eq!(reply.error_code(), Some("ERR"), "{reply:?}");
         assert_eq!(client.call("GET key"), Value::Null);
+    });
+}
+
+#[test]
+fn a_script_that_runs_again_keeps_its_place_and_counts_once() {
+    scenario(Layout::default(), |cluster| {
+        let leader = cluster.leader(0);
+        let mut calls = 0;
+        let rests =
+            ["for _ = 1, 1e5 do end", "for _ = 1, 100 do redis.call('TIME') end", "redis.log(2, 'text')"];
+        for node in [&leader, &cluster.followers(0)[0]] {
+            for rest in rests {
+                let long = format!(r#"EVAL "local n = redis.call('INCR', KEYS[1]) {rest} return n" 1 k"#);
+                for lines in [[&long, COUNT, COUNT], [COUNT, &long, COUNT]] {
+                    time::sleep(Duration::from_secs(1));
+                    let mut client = node.connect();
+                    client.send(&lines.join("\n"));
+                    for _ in lines {
+                        calls += 1;
+                        assert_eq!(client.reply(), Value::Integer(calls), "{lines:?}");
+                    }
+                }
+            }
+        }
+        assert_eq!(trace::count("a script runs again on another thread"), 12);
+        assert_eq!(trace::count("from a script"), 4);
+        let statistics = leader.connect().call("INFO commandstats");
+        assert!(statistics.text().contains(&format!("cmdstat_incr:calls={calls},")), "{statistics:?}");
     });
 }
 

@@ -108,7 +108,13 @@ impl Appends<'_> {
             ([one, two], true) if one_in(2) => {
                 format!("MULTI\nAPPEND {one} {suffix}\nAPPEND {two} {suffix}\nEXEC")
             }
-            (both, true) => format!("EVAL \"{APPEND_BOTH}\" 2 {} {suffix}", both.join(" ")),
+            (both, true) => {
+                // A long script is stopped after its writes, and runs again.
+                let rounds = if one_in(20) { 20_000 } else { 0 };
+                let script =
+                    format!("local reply = (function() {APPEND_BOTH} end)() for _ = 1, {rounds} do end");
+                format!("EVAL \"{script} return reply\" 2 {} {suffix}", both.join(" "))
+            }
             (both, false) => format!("MGET {}", both.join(" ")),
         };
         (number, text)
