@@ -99,6 +99,7 @@ pub use engine::fiber::{
     current, current_deadline, in_fiber, no_yield, park, park_until, ready_fibers, shielded, try_current,
     with_deadline, with_timeout, yield_last, yield_now,
 };
+pub use engine::reactor::deferral::{IoDeferral, defer_io};
 pub use engine::scheduler::random::random;
 #[cfg(feature = "io_manager")]
 pub use io_manager::IoManager;

@@ -16,6 +16,7 @@
 //!   calls on a descriptor wait.
 //! - [`several`]: several descriptors at once; [`block`]: waits of fibers and threads that do not
 //!   unwind.
+//! - [`deferral`]: sleeps that descriptors do not end.
 
 pub(crate) mod block;
 #[cfg_attr(
@@ -23,6 +24,7 @@ pub(crate) mod block;
     allow(dead_code, reason = "hooks only heed O_NONBLOCK and socket timeouts")
 )]
 pub(crate) mod blocking_mode;
+pub(crate) mod deferral;
 pub(crate) mod poller;
 pub(crate) mod several;
 pub(crate) mod socket_buffer;

@@ -11,6 +11,7 @@ use mio::unix::SourceFd;
 use mio::{Events, Poll, Token};
 
 use super::blocking_mode::BlockingMode;
+use super::deferral::Deferral;
 use super::several::Wanted;
 use super::socket_buffer::SocketBuffer;
 use super::source::{Direction, Source, Sources};
@@ -63,6 +64,9 @@ pub(crate) struct Poller {
     timer: OwnedFd,
     /// When the timerfd will expire, in the worker's nanoseconds; `u64::MAX` when it will not.
     armed: Cell<u64>,
+    /// The eventfd of the worker's port.
+    wake: RawFd,
+    pub(super) deferral: Cell<Deferral>,
 }
 
 impl Poller {
@@ -80,6 +84,8 @@ impl Poller {
             sources: RefCell::default(),
             timer,
             armed: Cell::new(u64::MAX),
+            wake,
+            deferral: Cell::default(),
         })
     }
 
@@ -134,8 +140,12 @@ impl Poller {
 impl Worker {
     /// Asks the kernel for events and wakes the fibers they are for. With `block`, sleeps until
     /// there is one or until `deadline`. Returns the number of events.
-    pub(crate) fn poll(&self, block: bool, now: u64, deadline: Option<u64>) -> u64 {
+    pub(crate) fn poll(&self, mut block: bool, now: u64, deadline: Option<u64>) -> u64 {
         let Some(poller) = self.poller() else { return 0 };
+        if block && poller.deferral.get().holds(self, now) {
+            poller.deferral.get().sleep(self, poller.wake, now, deadline);
+            block = false;
+        }
         if block && let Err(error) = poller.arm(now, deadline) {
             panic!("arming the worker's timerfd: {error}");
         }

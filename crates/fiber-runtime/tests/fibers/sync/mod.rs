@@ -3,6 +3,7 @@
 mod barrier;
 mod broadcast;
 mod channel;
+mod defer_io;
 mod fairness;
 mod locks;
 mod long_runs;
