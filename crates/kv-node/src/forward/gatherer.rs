@@ -20,9 +20,11 @@
 //! If the outcome of a job is unknown, so is the outcome of all its writes.
 
 mod pace;
+mod sender;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::Range;
+use std::ptr;
 use std::rc::{Rc, Weak};
 use std::sync::{self, Arc};
 use std::time::{Duration, Instant};
@@ -32,24 +34,25 @@ use fiber_runtime::{Fiber, FiberBuilder, time};
 use kv_process::runtime;
 use kv_protocol::command::{Error, Origin, Program, ReadMode, Refusal};
 use kv_store::redis::Needs;
-use kv_values::budget::{Charge, Part, SMALL_BYTES};
+use kv_values::budget::Charge;
 use kv_values::tunable::Tunable;
 
 use super::batch::Routed;
 use super::dispatcher::Dispatcher;
 use super::forwarder::Destination;
 use super::leaders::identity;
-use crate::group::{Answer, Answers, Forwarding, Group, Operation, Operations, RequestOptions};
-use pace::{MAX_WAIT, Pace};
+use crate::group::{Answer, Answers, Forwarding, Group, Operation, RequestOptions};
+use pace::Pace;
+use sender::Sender;
 
 /// Even in an idle lane, a shared job begins if this number of other fibers is ready to run.
 const MIN_READY: Tunable = Tunable::new(3, &[3, 0, 0]);
 
 /// After a job with this number of members, the next one looks for more in any case.
-const CROWD: usize = 8;
+const CROWD: Tunable = Tunable::new(8, &[8, 2]);
 
-/// Few requests arrive at once in the simulator, so there each job stays open for this time.
-const DELAY_MICROS: Tunable = Tunable::new(0, &[0, 2000, 20_000]);
+/// A lane has the worker to itself after this number of jobs in a row.
+const LONG_STREAK: Tunable = Tunable::new(3, &[3, 1]);
 
 /// A job is full with this number of programs, or of bytes. A larger batch is a job of its own.
 const FULL_PROGRAMS: Tunable = Tunable::new(256, &[256, 3]);
@@ -74,6 +77,9 @@ const MANY_LANES: usize = 32;
 thread_local! {
     /// The lanes in which this worker has had jobs: a few for each shard.
     static LANES: RefCell<Vec<(Key, Rc<Lane>)>> = const { RefCell::new(Vec::new()) };
+
+    /// The lane of this worker's last jobs, which is only compared, and their number.
+    static STREAK: Cell<(*const Lane, usize)> = const { Cell::new((ptr::null(), 0)) };
 }
 
 #[derive(Clone)]
@@ -152,15 +158,6 @@ struct Member {
     client: u64,
 }
 
-/// Sends a job, and wakes the members when it is dropped. It has a fiber of its own, because each
-/// connection may be killed meanwhile.
-struct Sender {
-    gatherer: Gatherer,
-    key: Key,
-    lane: Rc<Lane>,
-    job: Rc<SharedJob>,
-}
-
 impl Gatherer {
     pub fn new(group: &Arc<Group>, dispatcher: &Arc<Dispatcher>) -> Gatherer {
         Gatherer { identity: Arc::new(()), group: Arc::clone(group), dispatcher: Arc::clone(dispatcher) }
@@ -168,9 +165,9 @@ impl Gatherer {
 
     /// Has a shard execute the first programs of a batch, at least one.
     pub(crate) fn run(&self, to: Destination, batch: &[Program], options: &RequestOptions) -> Answers {
-        let began = time::recent();
         let Some((kind, bytes)) = classify(batch, options) else {
-            return self.run_alone(to, batch, options, began);
+            STREAK.take();
+            return self.run_alone(to, batch, options);
         };
         let shard = self.shard_of(to, options);
         let RequestOptions { read_mode, forwarding, .. } = *options;
@@ -180,9 +177,9 @@ impl Gatherer {
         let open = lane.open.borrow().upgrade().filter(|job| job.takes(options.deadline));
         let job = match open {
             Some(job) => job,
-            None if lane.is_idle(began) => {
+            None if lane.is_idle(time::recent()) => {
                 let _flight = lane.begin_flight(1);
-                return self.run_alone(to, batch, options, began);
+                return self.run_alone(to, batch, options);
             }
             None => self.open(key, &lane, options),
         };
@@ -196,6 +193,7 @@ impl Gatherer {
         if let Some([only @ Some(Ok(_))]) = job.answers.borrow_mut().get_mut(own.clone()) {
             return Answers::from_buf([only.take().expect("it is there")]);
         }
+        let began = job.opened;
         match job.take_answers(own) {
             Ok(answers) if answers.iter().all(is_skipped) => self.run_again(key, batch, options, began),
             result => self.dispatcher.complete(to, batch, result).into(),
@@ -215,13 +213,8 @@ impl Gatherer {
 
     /// Executes a batch as a job of its own.
     #[inline(never)]
-    fn run_alone(
-        &self,
-        to: Destination,
-        batch: &[Program],
-        options: &RequestOptions,
-        began: Instant,
-    ) -> Answers {
+    fn run_alone(&self, to: Destination, batch: &[Program], options: &RequestOptions) -> Answers {
+        let began = time::recent();
         let origin = Origin { shard: self.shard_of(to, options), ..options.origin };
         self.dispatcher.execute_at(to, batch, RequestOptions { origin, ..*options }, began).into()
     }
@@ -324,10 +317,21 @@ impl Lane {
 
     /// Whether the next batch is likely to be the first of many, which are still in their sockets.
     fn is_crowded(&self) -> bool {
-        self.last_members.get() >= CROWD
+        self.last_members.get() >= CROWD.get()
+    }
+
+    /// Whether the last jobs of the worker were all in this lane.
+    fn has_worker(&self) -> bool {
+        self.streak() >= LONG_STREAK.get()
+    }
+
+    fn streak(&self) -> usize {
+        let (lane, jobs) = STREAK.get();
+        if ptr::eq(lane, self) { jobs } else { 0 }
     }
 
     fn begin_flight(&self, members: usize) -> Flight<'_> {
+        STREAK.set((self, self.streak().saturating_add(1)));
         self.pace.borrow_mut().note_sent(members);
         Flight { lane: self, members, sent: time::recent() }
     }
@@ -397,108 +401,29 @@ impl SharedJob {
     }
 }
 
-impl Sender {
-    fn run(self) {
-        if self.is_open() {
-            self.gather();
-        }
-        if self.is_open() {
-            self.lane.open.take();
-        }
-        self.lane.last_members.set(self.members());
-        let _flight = self.lane.begin_flight(self.members());
-        let end = self.send().map(|answers| self.keep(answers));
-        let unsent = self.job.programs.borrow().len();
-        assert_eq!(unsent, 0, "programs have joined a job after it was sent");
-        self.job.end.set(end).expect("a job ends once");
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-    fn is_open(&self) -> bool {
-        self.lane.open.borrow().as_ptr() == Rc::as_ptr(&self.job)
-    }
-
-    fn members(&self) -> usize {
-        self.job.members.borrow().len()
-    }
-
-    /// Lets the connections join that are ready.
-    fn gather(&self) {
-        match DELAY_MICROS.get() {
-            0 if matches!(self.key.kind, Kind::Writes | Kind::Scripts) => self.gather_writes(),
-            0 if self.lane.is_crowded() => fiber_runtime::yield_last(),
-            // A new fiber starts after a few others. If none of these has joined, the ready fibers
-            // have other work, and a read does not wait for them.
-            0 if self.members() == 1 => {}
-            0 => fiber_runtime::yield_now(),
-            micros => time::sleep(Duration::from_micros(micros as u64)),
-        }
-    }
-
-    /// Lets writes join as long as they keep arriving. One that came a moment later would cost an
-    /// fsync of its own.
-    fn gather_writes(&self) {
-        let Sender { lane, job, .. } = self;
-        let until = job.opened + MAX_WAIT;
-        let wants_more = || lane.waits && self.is_open() && !job.has_enough();
-        if wants_more() && lane.pace.borrow().has_flight() {
-            tracing::debug!(target: "kvserver::forward::gatherer", "a job waits for the job before it");
-            job.wait(until);
-        }
-        let awaited = lane.pace.borrow().awaits_until(self.members(), job.opened);
-        if let Some(expected_by) = awaited.filter(|_| wants_more()) {
-            tracing::debug!(
-                target: "kvserver::forward::gatherer",
-                "a job waits for the clients of the job before it"
-            );
-            job.wait(until.min(expected_by));
-        }
-        loop {
-            let before = self.members();
-            fiber_runtime::yield_last();
-            let goes_on = self.members() >= 2 * before || (self.members() > before && time::now() < until);
-            if !goes_on || !wants_more() {
-                return;
-            }
-        }
-    }
-
-    fn send(&self) -> Result<Vec<Answer<Program>>, Error> {
-        let Sender { gatherer: Gatherer { dispatcher, .. }, job, key, .. } = self;
-        let mut options = job.options;
-        options.origin.is_shared = self.members() > 1;
-        if options.origin.is_shared {
-            tracing::debug!(
-                target: "kvserver::forward::gatherer",
-                "a job has the batches of several clients"
-            );
-        }
-        // No attempt begins for a client that is gone. The others then go on without it.
-        let refusal = || {
-            let members = job.members.borrow();
-            let is_killed = Rc::strong_count(job) <= members.len();
-            let clients = members.iter().map(|member| member.client);
-            (is_killed || dispatcher.clients().has_any_left(clients, job.opened)).then_some(Refusal::Skipped)
+    #[test]
+    fn one_job_of_another_lane_takes_the_worker_from_a_lane() {
+        let [writes, reads] = [Lane::default(), Lane::default()];
+        let writes_have_worker = |lane: &Lane| {
+            drop(lane.begin_flight(1));
+            writes.has_worker()
         };
-        // They are dropped before their connections go on, which use the memory again.
-        let programs = Arc::new(job.programs.take());
-        let answers = dispatcher.dispatch(key.to, &Operations::shared(&programs), options, &refusal);
-        Arc::into_inner(programs).iter_mut().for_each(Program::drop_all);
-        answers
-    }
-
-    fn keep(&self, answers: Vec<Answer<Program>>) {
-        if answers.iter().map(Program::answer_bytes).sum::<usize>() >= SMALL_BYTES {
-            let bytes = answers.iter().map(Program::answer_memory).sum();
-            self.job.charge.set(Some(self.gatherer.group.store.budget.charge(Part::Replies).of(bytes)));
+        for _ in 0..2 {
+            let jobs = [&writes, &writes, &writes, &writes, &reads];
+            assert_eq!(jobs.map(writes_have_worker), [false, false, true, true, false]);
         }
-        self.job.answers.replace(answers.into_iter().map(Some).collect());
     }
-}
 
-impl Drop for Sender {
-    fn drop(&mut self) {
-        // The job has no end only if this fiber is cancelled.
-        self.job.end.get_or_init(|| Err(Error::OutcomeUnknown { reason: "the node stopped".to_owned() }));
-        self.job.members.borrow().iter().for_each(|member| member.fiber.unpark());
+    #[test]
+    fn the_first_batch_after_a_crowd_looks_for_others() {
+        let lane = Lane::default();
+        for (members, is_idle) in [(0, true), (8, false), (7, true)] {
+            lane.last_members.set(members);
+            assert_eq!(lane.is_idle(Instant::now()), is_idle, "{members} members");
+        }
     }
 }

@@ -65,6 +65,7 @@ const RARE_PATHS: &[&str] = &[
     "a job waits for the job before it",
     "a script runs again on another thread",
     "a job waits for the clients of the job before it",
+    "a job defers the input of its clients",
     "a connection moves to another worker",
     "a push queue has moved",
     "a broadcast waits for more messages",

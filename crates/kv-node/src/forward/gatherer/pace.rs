@@ -17,7 +17,7 @@ pub(super) const MAX_WAIT: Duration = Duration::from_millis(1);
 
 /// No job waits for more clients to come back. Two groups of this size keep the CPU and the disk
 /// busy at the same time.
-const MAX_EXPECTED: usize = 24;
+const MAX_EXPECTED: usize = 48;
 
 /// A guess is right if this share of its clients has come. Independent clients fill two thirds:
 /// those of a flight and a wait come, and those of two flights and a wait are expected.
@@ -60,6 +60,11 @@ impl Pace {
     /// Whether a job with `members` has all clients that are expected.
     pub(super) fn is_complete(&self, members: usize) -> bool {
         self.guess.is_some_and(|guess| members >= guess.members)
+    }
+
+    /// Returns how many of the expected clients a job with `members` lacks.
+    pub(super) fn missing(&self, members: usize) -> usize {
+        self.guess.map_or(0, |guess| guess.members.saturating_sub(members))
     }
 
     /// Returns until when a job with `members` waits for clients that come back. The time counts
@@ -130,6 +135,7 @@ mod tests {
         assert!(round(&mut pace, 4, 4, now));
         assert_eq!([3, 4].map(|members| pace.awaits_until(members, now)), [Some(now + FLIGHT), None]);
         assert!(pace.is_complete(4) && !pace.is_complete(3) && pace.is_idle(now + FLIGHT));
+        assert_eq!([1, 4, 5].map(|members| pace.missing(members)), [3, 0, 0]);
         pace.expect(1000, now, now + 50 * MAX_WAIT);
         assert_eq!(pace.awaits_until(1, now), Some(now + 51 * MAX_WAIT));
         assert!(pace.is_complete(MAX_EXPECTED));
