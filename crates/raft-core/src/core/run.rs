@@ -25,6 +25,9 @@ const SHARED_FACTOR: usize = 8;
 /// Most entries of a run. Its buffer is freed only with the last of them.
 const MAX_ENTRIES: usize = 256;
 
+/// The unused memory of a run is at most its payloads divided by this.
+const SLACK_DIVISOR: usize = 32;
+
 /// Consecutive entries of one term and one kind, at least one. A clone shares their memory.
 ///
 /// ```
@@ -267,7 +270,7 @@ impl Packer {
     #[inline(never)]
     fn push_long(&mut self, command: &[u8]) {
         self.end_run();
-        self.runs.push(Packer::run_of(command));
+        self.runs.push(Packer::run_of(Bytes::copy_from_slice(command)));
     }
 
     #[inline(never)]
@@ -275,20 +278,29 @@ impl Packer {
         if self.ends.is_empty() {
             return;
         }
-        let mut run = Packer::run_of(&self.buffer);
+        let mut run = Packer::run_of(self.take_payloads());
         if self.ends.len() > 1 {
             run.own.end = self.ends.len() as u32;
             run.ends = Ends::Many(self.ends[..].into());
         }
         self.runs.push(run);
-        self.buffer.clear();
         self.ends.clear();
     }
 
-    /// The copy is exactly as long as it must be, because the log keeps it.
-    fn run_of(payload: &[u8]) -> Run {
-        Entry { id: EntryId::default(), kind: EntryKind::Command, data: Bytes::copy_from_slice(payload) }
-            .into()
+    /// Returns the payloads with little or no unused memory, because the log keeps them.
+    fn take_payloads(&mut self) -> Bytes {
+        let length = self.buffer.len();
+        if self.ends.len() < MAX_ENTRIES {
+            return Bytes::copy_from_slice(self.buffer.drain(..).as_slice());
+        }
+        // The next full run is likely to be as long as this one, and then needs no copy.
+        let slack = length / SLACK_DIVISOR;
+        let full = std::mem::replace(&mut self.buffer, Vec::with_capacity(length + slack / 2));
+        if full.capacity() <= length + slack { full.into() } else { Bytes::copy_from_slice(&full) }
+    }
+
+    fn run_of(data: Bytes) -> Run {
+        Entry { id: EntryId::default(), kind: EntryKind::Command, data }.into()
     }
 }
 
@@ -322,6 +334,24 @@ mod tests {
         let runs = Run::pack(&entries);
         assert_eq!(Run::unpack(&runs), entries);
         assert_eq!(runs.iter().map(Run::len).max(), Some(MAX_ENTRIES));
+    }
+
+    #[test]
+    fn a_full_run_is_copied_unless_it_fills_the_buffer() {
+        let mut packer = Packer::default();
+        for (length, is_copied) in
+            [(90, false), (90, false), (91, false), (30, true), (30, false), (100, true)]
+        {
+            let command = vec![length as u8; length];
+            (1..MAX_ENTRIES).for_each(|_| packer.push(&command));
+            let address = packer.buffer.as_ptr();
+            packer.push(&command);
+            let run = packer.take(EntryId::default()).remove(0);
+            assert!(run.payloads().eq([&command[..]; MAX_ENTRIES]));
+            assert_eq!(run.buffer.as_ptr() != address, is_copied, "{length}");
+            let kept = Vec::from(run.buffer);
+            assert!(kept.capacity() <= kept.len() + kept.len() / SLACK_DIVISOR, "{length}");
+        }
     }
 
     #[test]
