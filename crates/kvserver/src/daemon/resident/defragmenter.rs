@@ -93,7 +93,11 @@ pub(super) fn run(group: &Group) {
             delay = MIN_DELAY;
         }
         if rest.as_ref().is_none_or(|rest| time::now() >= rest.until && rest.revision != Some(revision)) {
-            compact(group);
+            let has_planned = compact(group);
+            if !has_planned {
+                // The excess is outside the areas, for instance in the stacks of many clients.
+                delay = MAX_DELAY;
+            }
             let is_final = delay == MAX_DELAY && !group.store.view().has_long_pin();
             rest = Some(Rest {
                 until: time::now() + delay,
@@ -115,8 +119,9 @@ fn counted_bytes(group: &Group) -> u64 {
     group.store.view().memory_bytes() + group.store.budget.used() as u64
 }
 
-/// Makes passes until one has reached the goal, or has gained little.
-fn compact(group: &Group) {
+/// Makes passes until one has reached the goal, or has gained little. Returns false if the areas
+/// were within the goal before the first one.
+fn compact(group: &Group) -> bool {
     let state = &group.memory.defragmenter;
     let mut least_unused = u64::MAX;
     let mut passes_without_gain = 0;
@@ -138,6 +143,7 @@ fn compact(group: &Group) {
         }
     }
     state.end();
+    least_unused != u64::MAX
 }
 
 /// Frees the empty areas, and returns the others. The workers and the thread of the scripts own all
