@@ -61,12 +61,23 @@ pub fn put_varint(out: &mut Vec<u8>, value: u64) {
 }
 
 #[inline(never)]
-fn put_long_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
+fn put_long_varint(out: &mut Vec<u8>, value: u64) {
+    if value >> 56 != 0 {
         out.push(value as u8 | 0x80);
-        value >>= 7;
+        return put_long_varint(out, value >> 7);
     }
-    out.push(value as u8);
+    // Spreads the groups of seven bits over the bytes of a word.
+    let halves = (value & 0x0fff_ffff) | (value & 0x00ff_ffff_f000_0000) << 4;
+    let quarters = (halves & 0x0000_3fff_0000_3fff) | (halves & 0x0fff_c000_0fff_c000) << 2;
+    let groups = (quarters & 0x007f_007f_007f_007f) | (quarters & 0x3f80_3f80_3f80_3f80) << 1;
+    let unused_bytes = groups.leading_zeros() as usize / 8;
+    let word = (groups | 0x0080_8080_8080_8080 >> (8 * unused_bytes)).to_le_bytes();
+    // A buffer that has the exact size must not grow.
+    if out.capacity() - out.len() < word.len() {
+        return out.extend_from_slice(&word[..word.len() - unused_bytes]);
+    }
+    out.extend_from_slice(&word);
+    out.truncate(out.len() - unused_bytes);
 }
 
 /// Appends a signed number, folded so that small magnitudes are short.
@@ -319,5 +330,25 @@ impl Reader {
     fn need(&self, need: usize) -> Result<(), DecodeError> {
         let have = self.bytes.len();
         if have < need { Err(DecodeError::Truncated { need, have }) } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn varints_of_every_length_are_those_of_protobuf_and_fit_an_exact_buffer() {
+        let near_bit = |bit: u32| [(1 << bit) - 1, 1 << bit, u64::MAX >> bit, 0x9e37_79b9_7f4a_7c15 >> bit];
+        for value in (0..u64::BITS).flat_map(near_bit) {
+            let mut expected = vec![7];
+            prost::encoding::encode_varint(value, &mut expected);
+            for capacity in expected.len()..20 {
+                let mut out = Vec::with_capacity(capacity);
+                out.push(7);
+                put_varint(&mut out, value);
+                assert_eq!((&out, out.capacity()), (&expected, capacity), "{value}");
+            }
+        }
     }
 }
