@@ -196,9 +196,9 @@ impl Table {
     /// Returns the figures of every method that was called, by name, and of all others together if
     /// there were any.
     pub(super) fn read(&self) -> Vec<MethodReport> {
-        let known = self.slots.iter().filter_map(OnceLock::get);
-        let mut methods: Vec<_> = known.map(Method::read).collect();
-        methods.sort_by(|a, b| (&a.service, &a.method).cmp(&(&b.service, &b.method)));
+        let mut known: Vec<_> = self.slots.iter().filter_map(OnceLock::get).collect();
+        known.sort_by_key(|method| (&method.service, &method.name));
+        let mut methods: Vec<_> = known.into_iter().map(Method::read).collect();
         let other = self.other.read();
         if other.in_flight > 0 || !other.calls.is_empty() {
             methods.push(other);

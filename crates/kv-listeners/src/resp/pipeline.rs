@@ -38,9 +38,15 @@ impl Pipeline {
     /// That request is refused.
     #[inline(always)]
     pub(super) fn deadline(&mut self, timeouts: &Timeouts) -> Result<Instant, Error> {
+        self.deadline_from(time::recent(), timeouts)
+    }
+
+    /// As [`Pipeline::deadline`], for a caller that has just read the clock.
+    #[inline(always)]
+    pub(super) fn deadline_from(&mut self, now: Instant, timeouts: &Timeouts) -> Result<Instant, Error> {
         match self {
             Pipeline::Ready => {
-                let deadline = time::recent() + timeouts.request();
+                let deadline = now + timeouts.request();
                 *self = Pipeline::Waiting { deadline };
                 Ok(deadline)
             }

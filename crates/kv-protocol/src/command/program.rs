@@ -147,6 +147,11 @@ impl Program {
     #[doc(hidden)]
     #[inline]
     pub fn drop_all(list: &mut Vec<Program>) {
+        if let [Program::Received(_)] = list[..]
+            && let Some(Program::Received(only)) = list.pop()
+        {
+            return drop(only);
+        }
         let mut stock = Stock::default();
         while let Some(last) = list.last() {
             // The other kinds are dropped in their place, so no program is copied to the stack.

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fiber_runtime::sync::Spin;
 
+use super::change_set::make_room;
 use super::horizon::Horizon;
 use super::page::{Large, Record, Version};
 
@@ -183,6 +184,9 @@ impl Recent {
                     .for_each(|body| *body = body.start - removed..body.end - removed);
             }
             bodies.drain(..removed as usize);
+            // Growth copies the least now.
+            make_room(bodies, MAX_BYTES.min(2 * removed as usize));
+            make_room(olds, MAX_VERSIONS.min(2 * count));
             *key_bytes = 0;
             std::mem::take(large)
         });

@@ -232,8 +232,8 @@ impl ClientConnection<'_> {
 
     /// Has the node execute the first of some programs, or refuses them.
     #[inline(always)]
-    fn run_first(&mut self, programs: &[Program], mode: ReadMode) -> Answers {
-        match self.admit(programs) {
+    fn run_first(&mut self, programs: &[Program], now: Instant, mode: ReadMode) -> Answers {
+        match self.admit(programs, now) {
             Ok((count, deadline)) => self.run_admitted(&programs[..count], deadline, mode),
             Err(error) => self.refusals(error, programs.len()).into(),
         }
@@ -315,7 +315,7 @@ impl ClientConnection<'_> {
         self.wait_for_turn()?;
         let start = time::recent();
         let programs = &planned.programs[first..];
-        let answers = &mut self.run_first(programs, mode)[..];
+        let answers = &mut self.run_first(programs, start, mode)[..];
         let mut has_errors = false;
         for (program, answer) in programs.iter().zip(&mut *answers) {
             match answer {
@@ -360,7 +360,7 @@ impl ClientConnection<'_> {
     fn run_one(&mut self, program: Program) -> Result<Reply, Error> {
         let start = time::now();
         let programs = [program];
-        let answer = self.admit(&programs).and_then(|(_, deadline)| {
+        let answer = self.admit(&programs, start).and_then(|(_, deadline)| {
             self.server
                 .node
                 .run(&programs, &self.options(deadline, self.session.read_mode), self.port)

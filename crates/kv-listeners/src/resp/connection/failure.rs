@@ -31,8 +31,8 @@ impl ClientConnection<'_> {
     /// # Errors
     /// The first one is refused.
     #[inline(always)]
-    pub(super) fn admit(&mut self, programs: &[Program]) -> Result<(usize, Instant), Error> {
-        let deadline = self.session.pipeline.deadline(&self.server.timeouts)?;
+    pub(super) fn admit(&mut self, programs: &[Program], now: Instant) -> Result<(usize, Instant), Error> {
+        let deadline = self.session.pipeline.deadline_from(now, &self.server.timeouts)?;
         let Some(outage) = &self.outage else { return Ok((programs.len(), deadline)) };
         std::hint::cold_path();
         match programs.iter().take_while(|it| it.slots().within(&outage.slots).is_empty()).count() {

@@ -110,7 +110,7 @@ impl ClientConnection<'_> {
         };
         let program = || Program::Single(Call::clone(&call));
         let admitted = match self.outage {
-            Some(_) => self.admit(&[program()]).map(drop),
+            Some(_) => self.admit(&[program()], time::recent()).map(drop),
             None => Ok(()),
         };
         if let Err(error) =
