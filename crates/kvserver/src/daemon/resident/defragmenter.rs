@@ -66,9 +66,11 @@ impl Line {
     }
 }
 
-/// The state after passes that have not reached the goal.
+/// The state after passes, while too much is still resident.
 struct Rest {
     until: Instant,
+    /// No pass was needed: the excess is outside the areas, for instance in the stacks of clients.
+    is_outside: bool,
     unused_bytes: u64,
     /// The revision, if only a write can make another pass useful.
     revision: Option<u64>,
@@ -89,18 +91,19 @@ pub(super) fn run(group: &Group) {
         }
         let revision = group.store.summary().revision;
         let unused_bytes = resident.saturating_sub(counted_bytes(group));
+        if let Some(rest) = rest.as_mut().filter(|rest| rest.is_outside) {
+            // Fragments must not take the place of an excess that has gone.
+            rest.unused_bytes = rest.unused_bytes.min(unused_bytes);
+        }
         if rest.take_if(|rest| unused_bytes > rest.unused_bytes + GROWTH.at(group)).is_some() {
             delay = MIN_DELAY;
         }
         if rest.as_ref().is_none_or(|rest| time::now() >= rest.until && rest.revision != Some(revision)) {
-            let has_planned = compact(group);
-            if !has_planned {
-                // The excess is outside the areas, for instance in the stacks of many clients.
-                delay = MAX_DELAY;
-            }
+            let is_outside = !compact(group);
             let is_final = delay == MAX_DELAY && !group.store.view().has_long_pin();
             rest = Some(Rest {
-                until: time::now() + delay,
+                until: time::now() + if is_outside { MAX_DELAY } else { delay },
+                is_outside,
                 unused_bytes: resident_bytes().saturating_sub(counted_bytes(group)),
                 revision: is_final.then_some(revision),
             });
@@ -119,8 +122,8 @@ fn counted_bytes(group: &Group) -> u64 {
     group.store.view().memory_bytes() + group.store.budget.used() as u64
 }
 
-/// Makes passes until one has reached the goal, or has gained little. Returns false if the areas
-/// were within the goal before the first one.
+/// Makes passes until one has reached the goal, or has gained little. Returns whether it has made
+/// any.
 fn compact(group: &Group) -> bool {
     let state = &group.memory.defragmenter;
     let mut least_unused = u64::MAX;
