@@ -41,7 +41,10 @@ impl Pipeline {
         self.deadline_from(time::recent(), timeouts)
     }
 
-    /// As [`Pipeline::deadline`], for a caller that has just read the clock.
+    /// Returns the deadline of the next request that needs the cluster, if it begins at `now`.
+    ///
+    /// # Errors
+    /// That request is refused.
     #[inline(always)]
     pub(super) fn deadline_from(&mut self, now: Instant, timeouts: &Timeouts) -> Result<Instant, Error> {
         match self {

@@ -60,6 +60,7 @@ pub fn put_varint(out: &mut Vec<u8>, value: u64) {
     if value < 0x80 { out.push(value as u8) } else { put_long_varint(out, value) }
 }
 
+/// `value` is not zero.
 #[inline(never)]
 fn put_long_varint(out: &mut Vec<u8>, value: u64) {
     if value >> 56 != 0 {

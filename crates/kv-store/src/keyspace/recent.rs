@@ -184,7 +184,7 @@ impl Recent {
                     .for_each(|body| *body = body.start - removed..body.end - removed);
             }
             bodies.drain(..removed as usize);
-            // Growth copies the least now.
+            // The lists are nearly empty. If they grew in `push`, they would be copied when full.
             make_room(bodies, MAX_BYTES.min(2 * removed as usize));
             make_room(olds, MAX_VERSIONS.min(2 * count));
             *key_bytes = 0;

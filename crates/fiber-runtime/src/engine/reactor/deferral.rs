@@ -20,8 +20,8 @@ use crate::sys;
 /// **every** socket of the worker may wait for `limit`, plus the kernel's timer slack of 50 µs.
 ///
 /// It ends early when the result is dropped, or when another thread wakes a fiber of this worker.
-/// Timers still fire, and a worker that is awake polls as usual. A later call replaces an earlier
-/// one. In a plain thread and in a simulation, it does nothing.
+/// Timers still fire, with that slack, and a worker that is awake polls as usual. A later call
+/// replaces an earlier one. In a plain thread and in a simulation, it does nothing.
 pub fn defer_io(limit: Duration) -> IoDeferral {
     let begin = |worker: &Worker| {
         let until = worker.now_nanos().saturating_add(saturating_nanos(limit));
@@ -69,7 +69,8 @@ impl Deferral {
     #[inline(never)]
     pub(super) fn sleep(self, worker: &Worker, wake: RawFd, now: u64, deadline: Option<u64>) {
         // epoll needs only the edges, so the eventfd still counts former wake-ups. This read may
-        // also take the present one, but a waker changes the state before it writes.
+        // also take the present one, but a waker changes the state before it writes. The
+        // kernel's lock of the eventfd orders that change before the relaxed load below.
         let _ = sys::read(wake, &mut [0; 8]);
         if worker.port().state() == State::Parked {
             let nanos = deadline.map_or(self.until, |it| it.min(self.until)).saturating_sub(now);

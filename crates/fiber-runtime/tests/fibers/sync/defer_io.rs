@@ -6,16 +6,13 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::net::UnixStream;
 use fiber_runtime::sync::channel;
-use fiber_runtime::{Handle, Runtime, defer_io, offload, time};
+use fiber_runtime::{Handle, defer_io, time};
 
-/// A test that waits for this limit fails.
-const LONG: Duration = Duration::from_secs(60);
+use crate::common::child::alone;
+use crate::common::on_fibers;
 
-fn run(body: impl FnOnce() + Send + 'static) {
-    let began = Instant::now();
-    crate::common::start(Runtime::builder().workers(1)).expect("there are threads").block_on(body);
-    assert!(began.elapsed() < LONG, "a deferral has not ended early");
-}
+/// A test that waits for this limit fails as one that hangs.
+const LONG: Duration = Duration::from_secs(3600);
 
 fn sleeps(runtime: &Handle) -> u64 {
     runtime.metrics().total().sleeps
@@ -45,16 +42,32 @@ fn read_during_sleep() {
 
 /// Returns after another thread has woken the sleeping worker.
 fn wake_from_thread() {
-    offload(next_sleep());
+    let await_sleep = next_sleep();
+    let (wake, woken) = channel::bounded(1);
+    let waker = thread::spawn(move || {
+        await_sleep();
+        wake.send(()).unwrap();
+    });
+    woken.recv().unwrap();
+    // Its write to the eventfd may come later, and would end the next sleep.
+    while !waker.is_finished() {
+        thread::yield_now();
+    }
 }
 
 #[test]
-fn input_arrives_at_the_limit_also_after_former_wake_ups() {
+fn input_arrives_at_the_limit_despite_former_wake_ups_and_deferrals() {
     const LIMIT: Duration = Duration::from_millis(50);
-    run(|| {
+    // Other tests wake the worker when they close descriptors.
+    if !alone() {
+        return;
+    }
+    on_fibers(1, || {
         wake_from_thread();
         let began = Instant::now();
+        let former = defer_io(LONG);
         let _deferral = defer_io(LIMIT);
+        drop(former);
         read_during_sleep();
         assert!(began.elapsed() >= LIMIT, "{:?}", began.elapsed());
     });
@@ -62,7 +75,7 @@ fn input_arrives_at_the_limit_also_after_former_wake_ups() {
 
 #[test]
 fn timers_fire() {
-    run(|| {
+    on_fibers(1, || {
         let _deferral = defer_io(LONG);
         time::sleep(Duration::from_millis(5));
     });
@@ -70,7 +83,7 @@ fn timers_fire() {
 
 #[test]
 fn it_ends_when_it_is_dropped() {
-    run(|| {
+    on_fibers(1, || {
         drop(defer_io(LONG));
         read_during_sleep();
     });
@@ -78,7 +91,7 @@ fn it_ends_when_it_is_dropped() {
 
 #[test]
 fn it_ends_when_another_thread_wakes_a_fiber() {
-    run(|| {
+    on_fibers(1, || {
         let _deferral = defer_io(LONG);
         wake_from_thread();
         read_during_sleep();
@@ -87,7 +100,7 @@ fn it_ends_when_another_thread_wakes_a_fiber() {
 
 #[test]
 fn no_wake_up_is_lost_at_the_start_of_a_sleep() {
-    run(|| {
+    on_fibers(1, || {
         let (ask, questions) = channel::bounded(1);
         let (answer, answers) = channel::bounded(1);
         thread::spawn(move || {

@@ -3,7 +3,7 @@
 //!
 //! A wake-up of the worker costs about as much CPU time as the command that it reads. So while a
 //! crowd of writers has to wait anyway, the sender [defers](fiber_runtime::defer_io) their input.
-//! That delays all sockets of the worker, so a node with peers or with other jobs does without it.
+//! That delays all sockets of the worker, so it must have no other jobs, and its node no peers.
 
 use std::rc::Rc;
 use std::sync::Arc;
