@@ -122,6 +122,8 @@ struct Lane {
     pace: RefCell<Pace>,
     /// The members of the last shared job. The next one is likely to have as many.
     last_members: Cell<usize>,
+    /// The clients that arrived while the last job was in flight.
+    late_clients: Cell<usize>,
 }
 
 /// Counts a job as in flight until it is dropped.
@@ -343,8 +345,9 @@ impl Drop for Flight<'_> {
         pace.note_return();
         if self.lane.waits {
             let open = self.lane.open.borrow().upgrade();
-            let clients = self.members + open.as_ref().map_or(0, |job| job.members.borrow().len());
-            pace.expect(clients, self.sent, time::recent());
+            let late_clients = open.as_ref().map_or(0, |job| job.members.borrow().len());
+            self.lane.late_clients.set(late_clients);
+            pace.expect(self.members + late_clients, self.sent, time::recent());
             open.iter().for_each(|job| job.end_wait());
         }
     }

@@ -54,7 +54,9 @@ impl Sender {
         }
         self.lane.last_members.set(self.members());
         let _flight = self.lane.begin_flight(self.members());
-        let _deferral = (!self.job.has_enough() && self.may_defer()).then(|| defer_io(FLIGHT_DEFERRAL));
+        let expects_input =
+            self.lane.late_clients.get() >= MIN_DEFERRED_CLIENTS.get() && !self.job.has_enough();
+        let _deferral = (expects_input && self.may_defer()).then(|| defer_io(FLIGHT_DEFERRAL));
         let end = self.send().map(|answers| self.keep(answers));
         let unsent = self.job.programs.borrow().len();
         assert_eq!(unsent, 0, "programs have joined a job after it was sent");
@@ -133,6 +135,7 @@ impl Sender {
         }
         // Some are in their sockets already.
         fiber_runtime::yield_last();
+        let mut has_gained = true;
         loop {
             let missing = self.lane.pace.borrow().missing(self.members());
             let now = time::now();
@@ -140,13 +143,15 @@ impl Sender {
             if missing == 0 || now >= until || !self.wants_more() {
                 return;
             }
-            if missing < MIN_DEFERRED_CLIENTS.get() || !self.lane.has_worker() {
+            if !has_gained || missing < MIN_DEFERRED_CLIENTS.get() || !self.lane.has_worker() {
                 return self.job.wait(until);
             }
             tracing::debug!(target: "kvserver::forward::gatherer", "a job defers the input of its clients");
             let length = MAX_CLIENTS_DEFERRAL.min(CLIENT_DEFERRAL * missing as u32);
             let _deferral = defer_io(length);
+            let before = self.members();
             self.job.wait(until.min(now + length));
+            has_gained = self.members() > before;
         }
     }
 
