@@ -331,9 +331,14 @@ impl Database {
         self.read(key.into(), at, |revision, string| (revision, string.datum()))
     }
 
-    /// Loads the records of keys into the cache, which are about to be read or changed.
+    /// Whether keys that are about to be read are worth a prefetch.
+    pub(super) fn has_slow_lookups(&self) -> bool {
+        self.newest.has_slow_lookups()
+    }
+
+    /// Loads the records of keys into the cache, which are about to be read.
     pub fn prefetch(&self, mut keys: impl Iterator<Item = impl AsRef<[u8]>>) {
-        if !self.newest.exceeds_cache() {
+        if !self.has_slow_lookups() {
             return;
         }
         // The waits of a single key cannot overlap, so it is not worth its hash.

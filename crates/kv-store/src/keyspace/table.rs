@@ -13,7 +13,8 @@
 //!
 //! Keys are prefetched in groups of 32, because a lookup in a large store waits for memory four
 //! times, and these waits can overlap. Prefetching takes more locks, so databases of up to 8,192
-//! keys do without it, and those of up to 65,536 prefetch only the last step.
+//! keys do without it, and those of up to 65,536 prefetch only the last step. Apply gains
+//! from it sooner than the lookups of commands, which do without it up to 24,576 keys.
 
 mod loading;
 
@@ -47,6 +48,10 @@ pub(crate) const PREFETCH_KEYS: usize = 32;
 
 /// A table with fewer records is likely to be in the cache.
 const MIN_PREFETCH_RECORDS: Tunable = Tunable::new(8192, &[0, 8192]);
+
+/// The factor by which a table must exceed the cache before a lookup gains more from a prefetch
+/// than its second search costs.
+const LOOKUP_FACTOR: usize = 3;
 
 /// The factor by which a table must exceed the cache before its lists of pages and its heads leave
 /// the cache, too.
@@ -205,6 +210,11 @@ impl Table {
     /// Whether [`Table::prefetch`] is worth its time.
     pub(super) fn exceeds_cache(&self) -> bool {
         self.len() > MIN_PREFETCH_RECORDS.get()
+    }
+
+    /// See [`LOOKUP_FACTOR`].
+    pub(super) fn has_slow_lookups(&self) -> bool {
+        self.len() > LOOKUP_FACTOR * MIN_PREFETCH_RECORDS.get()
     }
 
     /// Loads the records of up to [`PREFETCH_KEYS`] hashes into the cache.

@@ -306,9 +306,12 @@ impl<'a> WriteBatch<'a> {
     pub fn prefetch(&self, programs: &[Program]) {
         // Most commands use one database, and their first argument is their key.
         if let Some(first) = programs.iter().find_map(|it| it.received()?.first()) {
-            let hashes =
-                programs.iter().filter_map(Program::received).flatten().filter_map(|it| it.key_hash());
-            return self.contents.database(first.database()).prefetch_hashes(hashes);
+            let database = self.contents.database(first.database());
+            if database.has_slow_lookups() {
+                let commands = programs.iter().filter_map(Program::received).flatten();
+                database.prefetch_hashes(commands.filter_map(|it| it.key_hash()));
+            }
+            return;
         }
         let calls = programs.iter().flat_map(Program::calls);
         let database = calls.clone().next().map_or(0, |call| call.database);
