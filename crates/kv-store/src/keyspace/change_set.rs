@@ -137,6 +137,11 @@ impl ChangeSet {
         Some(ChangeSet { entries, notes, changes, bytes, ..ChangeSet::default() })
     }
 
+    /// Whether it edits collections or patches strings.
+    pub(crate) fn has_edits(&self) -> bool {
+        !self.runs.is_empty()
+    }
+
     /// Returns the answers of a [`Note::Receipt`].
     pub(crate) fn answers(&self, answers: &Range<usize>) -> &[u8] {
         &self.bytes[answers.clone()]

@@ -29,6 +29,10 @@ const MAX_UNPUBLISHED_BYTES: usize = 16 << 20;
 /// replaced values then stays in the CPU's cache, and that of the changes is not copied to grow.
 const PUBLISHED_CHANGES: usize = 128;
 
+/// For the same reason, an adopted set is published in parts. A part has at least
+/// [`PUBLISHED_CHANGES`] entries, and this number of bytes in keys and short strings.
+const PART_BYTES: usize = 12 << 10;
+
 /// An ordinary entry allocates at most `ORDINARY_BYTES` plus [`ORDINARY_FACTOR`] times its length.
 /// The size of the log stands for that. The rest counts as [`KvMachine::replay_bytes`].
 const ORDINARY_BYTES: usize = 32 << 10;
@@ -58,6 +62,18 @@ struct Adopted {
     /// Numbers of entries.
     stored: usize,
     committed: usize,
+}
+
+impl Adopted {
+    /// Whether the committed entries that the store lacks fill a [part](PART_BYTES), and the rest
+    /// is worth another publication. Edits stay together, because only their result is stored.
+    fn has_full_part(&self) -> bool {
+        let entries = self.committed - self.stored;
+        let rest = self.set.entries.len() - self.committed;
+        entries.min(2 * rest) >= PUBLISHED_CHANGES
+            && self.set.bytes_of(entries) >= PART_BYTES
+            && !self.set.has_edits()
+    }
 }
 
 impl Unstored {
@@ -100,12 +116,18 @@ impl KvMachine {
                 self.publish(self.index);
                 // The owner of the log may run on this worker, and has to send heartbeats.
                 fiber_runtime::yield_now();
-            } else if self.fresh.len() >= PUBLISHED_CHANGES && self.unstored.is_empty() {
+            } else if self.is_publication_due() {
                 self.publish(self.index);
             }
             next += self.take_entries(run, next..run.len().min(next + PREFETCHED_ENTRIES), outcomes)?;
         }
         Ok(())
+    }
+
+    /// See [`PUBLISHED_CHANGES`] and [`PART_BYTES`].
+    fn is_publication_due(&self) -> bool {
+        let has_stored_many = self.fresh.len() >= PUBLISHED_CHANGES && self.unstored.is_empty();
+        has_stored_many || self.unstored.adopted.as_ref().is_some_and(Adopted::has_full_part)
     }
 
     fn max_unpublished_bytes(&self) -> usize {

@@ -274,6 +274,34 @@ fn a_leader_edits_in_place_and_stores_what_it_has_executed() {
 }
 
 #[test]
+fn a_long_set_of_strings_is_published_in_parts_of_whole_entries() {
+    let cases: [(&str, usize, &[u64]); 4] = [
+        ("SET a", 99, &[0, 128, 256]),
+        ("MSET b b a", 299, &[0, 128, 256]),
+        ("SET a", 9, &[0]),
+        (&format!("XADD {:099} * field", 0), 99, &[0]),
+    ];
+    for (command, width, expected) in cases {
+        let mut leader = Leader::default();
+        let mut follower = KvMachine::default();
+        leader.execute(START, (1..=440).map(|index| (single(&format!("{command} {index:0width$}")), true)));
+        let mut published = BTreeSet::new();
+        while !leader.log.is_empty() {
+            let (id, executed) = leader.commit_next();
+            let view = leader.machine.store().view();
+            let is_new = published.insert(view.published());
+            if is_new && view.published() > 0 {
+                follower.publish(view.published());
+                assert_eq!(dump(view.pin_one()), dump(follower.store().view().pin_one()), "{command}");
+            }
+            follower.try_apply(id, executed.entry).unwrap();
+        }
+        assert_eq!(Vec::from_iter(published), expected, "{command} with {width} bytes");
+        assert_eq!(seen(&mut leader.machine, 0, 440), seen(&mut follower, 0, 440), "{command}");
+    }
+}
+
+#[test]
 fn a_leader_patches_a_string_in_place() {
     let mut leader = Leader::default();
     let lines = ["SETBIT bits 100000 1", "APPEND bits x", "SETRANGE bits 7 y", "BITFIELD bits INCRBY u8 0 1"];
