@@ -43,7 +43,8 @@ impl Trials {
 
     /// Yields if the short scripts of a batch have filled a turn. Returns the time afterwards.
     pub(super) fn take_turn(&mut self) -> Instant {
-        let now = time::now();
+        // A job with scripts reads the clock before each of its operations.
+        let now = time::recent();
         if matches!(*self, Trials::Running { turn_end } if now < turn_end) {
             return now;
         }
