@@ -1,4 +1,4 @@
-//! The fiber that defragments a node: it decides when a pass is due, plans it, and paces its steps.
+//! The fiber that defragments a node: it plans each pass that is due, and paces its steps.
 //!
 //! ```text
 //!   too much is resident ──► all threads list their areas ──► Plan ──► steps, with pauses ──┐
@@ -13,7 +13,7 @@
 //! at the end. Separate slabs for values would add a lookup to every read, and would not cover
 //! pages and trees.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fiber_runtime::sim::SplitMix64;
 use fiber_runtime::{offload, time};
@@ -22,10 +22,8 @@ use kv_node::group::Group;
 use kv_store::keyspace::Defragmentation;
 use rustix::time::{ClockId, clock_gettime};
 
+use super::schedule::{Line, Sample, Schedule};
 use super::{PERIOD, on_each_worker, resident_bytes};
-
-/// Passes begin at this size, which leaves time until the manual's 1.25 and 64 MiB.
-const BEGIN: Line = Line { percent: 115, bytes: 40 << 20 };
 
 /// Passes go on while the areas of the allocator have more.
 const GOAL: Line = Line { percent: 108, bytes: 16 << 20 };
@@ -38,12 +36,6 @@ const COPIED: Line = Line { percent: 12, bytes: 8 << 20 };
 const GAIN: Line = Line { percent: 1, bytes: 1 << 20 };
 const MAX_PASSES_WITHOUT_GAIN: u32 = 3;
 
-/// More unused memory than at the end of the last pass ends a delay.
-const GROWTH: Line = Line { percent: 5, bytes: 16 << 20 };
-
-const MIN_DELAY: Duration = Duration::from_secs(1);
-const MAX_DELAY: Duration = Duration::from_secs(20);
-
 /// The work under one lock, and the time for which steps keep the worker.
 const STEP_BYTES: usize = 64 << 10;
 const TURN: Duration = Duration::from_micros(500);
@@ -54,60 +46,28 @@ const CONTESTED_TURN: Duration = Duration::from_millis(4);
 /// On a busy node, a pause is this many times as long as the work before it.
 const BUSY_PAUSE_FACTOR: u32 = 12;
 
-/// A size that follows the counted memory.
-struct Line {
-    percent: u64,
-    bytes: u64,
-}
-
-impl Line {
-    fn at(&self, group: &Group) -> u64 {
-        counted_bytes(group) * self.percent / 100 + self.bytes
-    }
-}
-
-/// The state after passes, while too much is still resident.
-struct Rest {
-    until: Instant,
-    /// No pass was needed: the excess is outside the areas, for instance in the stacks of clients.
-    is_outside: bool,
-    unused_bytes: u64,
-    /// The revision, if only a write can make another pass useful.
-    revision: Option<u64>,
-}
-
 /// Returns when the node stops.
 pub(super) fn run(group: &Group) {
-    let mut rest: Option<Rest> = None;
-    let mut delay = MIN_DELAY;
+    let mut schedule = Schedule::default();
+    let sample = |resident_bytes| Sample {
+        now: time::now(),
+        resident_bytes,
+        counted_bytes: counted_bytes(group),
+        revision: group.store.summary().revision,
+    };
     while !group.stop.has_begun() {
         group.stop.tick(PERIOD);
         kv_alloc::adopt();
-        let resident = group.memory.defragmenter.resident_bytes();
-        if !may_run(group) || resident <= BEGIN.at(group) {
-            rest = None;
-            delay = MIN_DELAY;
+        if !may_run(group) {
+            schedule = Schedule::default();
             continue;
         }
-        let revision = group.store.summary().revision;
-        let unused_bytes = resident.saturating_sub(counted_bytes(group));
-        if let Some(rest) = rest.as_mut().filter(|rest| rest.is_outside) {
-            // Fragments must not take the place of an excess that has gone.
-            rest.unused_bytes = rest.unused_bytes.min(unused_bytes);
-        }
-        if rest.take_if(|rest| unused_bytes > rest.unused_bytes + GROWTH.at(group)).is_some() {
-            delay = MIN_DELAY;
-        }
-        if rest.as_ref().is_none_or(|rest| time::now() >= rest.until && rest.revision != Some(revision)) {
-            let is_outside = !compact(group);
-            let is_final = delay == MAX_DELAY && !group.store.view().has_long_pin();
-            rest = Some(Rest {
-                until: time::now() + if is_outside { MAX_DELAY } else { delay },
-                is_outside,
-                unused_bytes: resident_bytes().saturating_sub(counted_bytes(group)),
-                revision: is_final.then_some(revision),
-            });
-            delay = MAX_DELAY.min(2 * delay);
+        let before = sample(group.memory.defragmenter.resident_bytes());
+        schedule.note(before);
+        if schedule.is_due(before) {
+            let has_made_pass = compact(group);
+            let after = Sample { revision: before.revision, ..sample(resident_bytes()) };
+            schedule.rest(after, has_made_pass, group.store.view().has_long_pin());
         }
     }
 }
@@ -132,7 +92,7 @@ fn compact(group: &Group) -> bool {
         kv_alloc::adopt();
         let Some(mut plan) = plan(group) else { break };
         let unused = (plan.active_bytes as u64).saturating_sub(counted_bytes(group));
-        let has_gained = unused + GAIN.at(group) < least_unused;
+        let has_gained = unused + GAIN.at(counted_bytes(group)) < least_unused;
         passes_without_gain = if has_gained { 0 } else { passes_without_gain + 1 };
         least_unused = least_unused.min(unused);
         if passes_without_gain == MAX_PASSES_WITHOUT_GAIN {
@@ -140,7 +100,7 @@ fn compact(group: &Group) -> bool {
         }
         state.begin();
         let moved = Heap::scope(|heap| pass(group, &mut plan, heap));
-        if moved < GAIN.at(group) / 8 {
+        if moved < GAIN.at(counted_bytes(group)) / 8 {
             release_and_list(group);
             break;
         }
@@ -167,9 +127,9 @@ fn release_and_list(group: &Group) -> Vec<Vec<Area>> {
 
 /// Returns `None` if the areas are within the goal.
 fn plan(group: &Group) -> Option<Plan> {
-    let copy_bytes = COPIED.at(group) as usize;
+    let copy_bytes = COPIED.at(counted_bytes(group)) as usize;
     let areas = release_and_list(group);
-    let goal_bytes = GOAL.at(group) as usize;
+    let goal_bytes = GOAL.at(counted_bytes(group)) as usize;
     offload(|| {
         // The pool keeps its last thread, which may have read much of the log.
         kv_alloc::release();

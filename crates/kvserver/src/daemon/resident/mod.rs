@@ -2,13 +2,15 @@
 //!
 //! - The allocator keeps free pages until their thread allocates again, so the workers return them
 //!   when many have gathered.
-//! - `defragmenter` empties the pages that removed values have left partly filled.
+//! - `defragmenter` empties the pages that removed values have left partly filled, and `schedule`
+//!   decides when.
 //! - `pressure` slows writes that add memory faster than a snapshot or defragmentation frees it.
 //! - In a container, a leader lets the data grow only by what is really free. A follower cannot
 //!   refuse an entry, so it nearly stops applying them before the container is full.
 
 mod defragmenter;
 mod pressure;
+mod schedule;
 
 use std::sync::Arc;
 use std::time::Duration;
