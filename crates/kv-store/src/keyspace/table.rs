@@ -212,7 +212,7 @@ impl Table {
         self.len() > MIN_PREFETCH_RECORDS.get()
     }
 
-    /// See [`LOOKUP_FACTOR`].
+    /// Whether the table is so large that a lookup gains from a prefetch.
     pub(super) fn has_slow_lookups(&self) -> bool {
         self.len() > LOOKUP_FACTOR * MIN_PREFETCH_RECORDS.get()
     }

@@ -1,8 +1,8 @@
 //! Turns committed entries into [change sets](crate::keyspace::change_set). A leader takes those of
 //! its executor, and any other node makes them from the effects.
 //!
-//! The entries of a set are stored together, before the next publication at the latest. The state
-//! does not depend on where the sets end, nor on who has made them.
+//! A set is stored at once or in parts of whole entries, before the next publication at the latest.
+//! The state does not depend on where the sets and parts end, nor on who has made them.
 
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
@@ -29,9 +29,12 @@ const MAX_UNPUBLISHED_BYTES: usize = 16 << 20;
 /// replaced values then stays in the CPU's cache, and that of the changes is not copied to grow.
 const PUBLISHED_CHANGES: usize = 128;
 
-/// For the same reason, an adopted set is published in parts. A part has at least
-/// [`PUBLISHED_CHANGES`] entries, and this number of bytes in keys and short strings.
+/// A long adopted set is published in parts, so that its replaced values stay in the CPU's cache. A
+/// part has at least [`PUBLISHED_CHANGES`] changes, and this number of bytes in keys and strings.
 const PART_BYTES: usize = 12 << 10;
+
+/// Fewer entries at the end of a set join the part before them.
+const MIN_LAST_PART_ENTRIES: usize = 64;
 
 /// An ordinary entry allocates at most `ORDINARY_BYTES` plus [`ORDINARY_FACTOR`] times its length.
 /// The size of the log stands for that. The rest counts as [`KvMachine::replay_bytes`].
@@ -53,7 +56,7 @@ pub(super) struct Unstored {
     adopted: Option<Adopted>,
 }
 
-/// A set of the executor whose first entries are committed.
+/// A set of the executor whose first entries are committed, but not its last one.
 #[derive(Debug)]
 struct Adopted {
     set: Arc<ChangeSet>,
@@ -68,10 +71,12 @@ impl Adopted {
     /// Whether the committed entries that the store lacks fill a [part](PART_BYTES), and the rest
     /// is worth another publication. Edits stay together, because only their result is stored.
     fn has_full_part(&self) -> bool {
-        let entries = self.committed - self.stored;
+        let start = |entry: usize| self.set.entries[entry].changes.start();
+        let changes = start(self.committed) - start(self.stored);
         let rest = self.set.entries.len() - self.committed;
-        entries.min(2 * rest) >= PUBLISHED_CHANGES
-            && self.set.bytes_of(entries) >= PART_BYTES
+        changes >= PUBLISHED_CHANGES
+            && rest >= MIN_LAST_PART_ENTRIES
+            && self.set.bytes_of(changes) >= PART_BYTES
             && !self.set.has_edits()
     }
 }
@@ -124,7 +129,7 @@ impl KvMachine {
         Ok(())
     }
 
-    /// See [`PUBLISHED_CHANGES`] and [`PART_BYTES`].
+    /// Whether the entries so far are published before the next ones are taken.
     fn is_publication_due(&self) -> bool {
         let has_stored_many = self.fresh.len() >= PUBLISHED_CHANGES && self.unstored.is_empty();
         has_stored_many || self.unstored.adopted.as_ref().is_some_and(Adopted::has_full_part)

@@ -277,7 +277,7 @@ fn a_leader_edits_in_place_and_stores_what_it_has_executed() {
 fn a_long_set_of_strings_is_published_in_parts_of_whole_entries() {
     let cases: [(&str, usize, &[u64]); 4] = [
         ("SET a", 99, &[0, 128, 256]),
-        ("MSET b b a", 299, &[0, 128, 256]),
+        ("MSET b b a", 199, &[0, 64, 128, 192, 256, 320]),
         ("SET a", 9, &[0]),
         (&format!("XADD {:099} * field", 0), 99, &[0]),
     ];
