@@ -7,7 +7,7 @@ use fiber_runtime::time;
 use kvserver::internal::sim::Work;
 
 use super::scenario;
-use crate::client::{Client, Value};
+use crate::client::{Client, Silence, Value};
 use crate::cluster::{Cluster, Layout};
 use crate::machine::{Machine, RESP_PORT};
 use crate::{pace, trace};
@@ -128,6 +128,57 @@ fn a_large_reply_or_a_refusal_of_one_client_leaves_the_others_their_replies() {
             }
         }
         assert!(trace::count(ENDED_EARLY) > 0);
+    });
+}
+
+#[test]
+fn only_the_client_that_exceeds_the_memory_budget_is_refused() {
+    let transaction = format!("MULTI\nINCR greedy\nMGET{}\nEXEC", " page".repeat(200));
+    let script = "EVAL \"redis.call('incr', 'greedy') return string.rep('x', 1e7)\" 0";
+    scenario(Layout { settings: "memory_budget=8MiB".to_owned(), ..Layout::default() }, |cluster| {
+        for node in [cluster.leader(0), cluster.followers(0).remove(0)] {
+            node.connect().call("SETRANGE page 99999 x");
+            for (lines, odd) in [(TRANSACTION, &*transaction), (SCRIPT, script)] {
+                let mut crowd = Crowd::at(&node);
+                let shared = trace::count(SHARED);
+                crowd.send(lines, odd);
+                for (_, mut client) in crowd.take_odd() {
+                    let last = Vec::from_iter(odd.lines().map(|_| client.reply())).pop().unwrap();
+                    assert!(matches!(last, Value::Error(text) if text.contains("memory_budget")), "{odd}");
+                }
+                assert!(trace::count(SHARED) > shared, "{node}: {lines}");
+                crowd.assert_counted(lines);
+            }
+            assert_eq!(node.connect().call("EXISTS greedy"), Value::Integer(0));
+        }
+    });
+}
+
+#[test]
+fn a_client_that_is_evicted_during_its_job_leaves_the_others_their_replies() {
+    const EVICTED: &str = "kv_budget_evicted_clients_total";
+    let watch = |client: &mut Client, keys: usize| {
+        for key in 0..keys {
+            assert_eq!(client.call(&format!("WATCH {key}{}", "x".repeat(60_000))).error_code(), None);
+        }
+    };
+    scenario(Layout { settings: "memory_budget=8MiB".to_owned(), ..Layout::default() }, |cluster| {
+        let leader = cluster.leader(0);
+        for node in [Arc::clone(&leader), cluster.followers(0).remove(0)] {
+            let mut crowd = Crowd::at(&node);
+            crowd.clients.retain(|(number, _)| !is_odd(*number) || *number == 9);
+            watch(&mut crowd.clients.iter_mut().find(|(number, _)| is_odd(*number)).unwrap().1, 110);
+            assert_eq!(node.metric(EVICTED), 0.0);
+            let shared = trace::count(SHARED);
+            pace::hold(&leader, Some(|work| *work == Work::Execute));
+            crowd.send(COMMAND, COMMAND);
+            watch(&mut node.connect(), 40);
+            assert_eq!(node.metric(EVICTED), 1.0);
+            assert!(trace::count(SHARED) > shared, "{node}");
+            pace::hold(&leader, None);
+            assert_eq!(crowd.take_odd()[0].1.receive(100 * MILLISECOND), Err(Silence::Closed));
+            crowd.assert_counted(COMMAND);
+        }
     });
 }
 
