@@ -279,12 +279,13 @@ fn a_long_set_of_strings_is_published_in_parts_of_whole_entries() {
         ("SET a", 99, &[0, 128, 256]),
         ("MSET b b a", 199, &[0, 64, 128, 192, 256, 320]),
         ("SET a", 9, &[0]),
-        (&format!("XADD {:099} * field", 0), 99, &[0]),
+        ("SET a; XADD stream * field", 299, &[0]),
     ];
     for (command, width, expected) in cases {
         let mut leader = Leader::default();
         let mut follower = KvMachine::default();
-        leader.execute(START, (1..=440).map(|index| (single(&format!("{command} {index:0width$}")), true)));
+        let lines = command.split("; ").cycle().zip(1..=440);
+        leader.execute(START, lines.map(|(line, index)| (single(&format!("{line} {index:0width$}")), true)));
         let mut published = BTreeSet::new();
         while !leader.log.is_empty() {
             let (id, executed) = leader.commit_next();
