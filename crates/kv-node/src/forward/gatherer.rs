@@ -235,22 +235,7 @@ impl Gatherer {
     fn open(&self, key: Key, lane: &Rc<Lane>, options: &RequestOptions) -> Rc<SharedJob> {
         let expected =
             FULL_PROGRAMS.get().min(lane.last_members.get().max(1 + fiber_runtime::ready_fibers()));
-        let job = Rc::new(SharedJob {
-            options: RequestOptions {
-                reply_bytes: REPLY_BYTES.get(),
-                origin: Origin { shard: key.shard, ..options.origin },
-                ..*options
-            },
-            deadlines: options.deadline..options.deadline + DEADLINE_SLACK,
-            opened: time::recent(),
-            waiting: RefCell::default(),
-            programs: RefCell::default(),
-            payload_bytes: Cell::new(0),
-            members: RefCell::new(Vec::with_capacity(expected)),
-            answers: RefCell::default(),
-            end: OnceCell::new(),
-            charge: Cell::default(),
-        });
+        let job = Rc::new(SharedJob::new(key.shard, options, expected));
         let former = lane.open.replace(Rc::downgrade(&job));
         former.upgrade().iter().for_each(|former| former.end_wait());
         let sender = Sender { gatherer: self.clone(), key, lane: Rc::clone(lane), job: Rc::clone(&job) };
@@ -354,8 +339,32 @@ impl Drop for Flight<'_> {
 }
 
 impl SharedJob {
+    /// `options` are those of the first of about `expected` members.
+    fn new(shard: u64, options: &RequestOptions, expected: usize) -> SharedJob {
+        SharedJob {
+            options: RequestOptions {
+                reply_bytes: REPLY_BYTES.get(),
+                origin: Origin { shard, ..options.origin },
+                ..*options
+            },
+            deadlines: options.deadline..options.deadline + DEADLINE_SLACK,
+            opened: time::recent(),
+            waiting: RefCell::default(),
+            programs: RefCell::default(),
+            payload_bytes: Cell::new(0),
+            members: RefCell::new(Vec::with_capacity(expected)),
+            answers: RefCell::default(),
+            end: OnceCell::new(),
+            charge: Cell::default(),
+        }
+    }
+
     /// Waits until [`SharedJob::end_wait`] or `until`. An early wake-up only makes the job smaller.
     fn wait(&self, until: Instant) {
+        // A timer is rounded up, so it would suspend the fiber even for the present moment.
+        if until <= time::recent() {
+            return;
+        }
         self.waiting.replace(Some(fiber_runtime::current()));
         fiber_runtime::park_until(Some(until));
         self.waiting.take();
@@ -419,6 +428,17 @@ mod tests {
             let jobs = [&writes, &writes, &writes, &writes, &reads];
             assert_eq!(jobs.map(writes_have_worker), [false, false, true, true, false]);
         }
+    }
+
+    /// The benchmarks that count instructions stop the clock, and no timer expires there.
+    #[test]
+    fn a_wait_until_the_present_moment_needs_no_timer() {
+        runtime::start(fiber_runtime::Runtime::builder().workers(1)).unwrap().block_on(|| {
+            let job = SharedJob::new(0, &RequestOptions::until(time::now()), 1);
+            let other = fiber_runtime::spawn_local(|| ());
+            job.wait(time::now());
+            assert!(!other.is_finished(), "the fiber was suspended");
+        });
     }
 
     #[test]
