@@ -167,8 +167,9 @@ impl Wheel {
             if start > target {
                 break;
             }
-            self.now = start;
             let at = level * SLOTS + slot;
+            // No timer is due before the bound, so the levels in between are skipped.
+            self.now = self.lists[at].bound.clamp(start, target);
             let mut node = std::mem::replace(&mut self.lists[at], EMPTY).first;
             self.occupied[level] &= !(1 << slot);
             // New nodes go to the front of a list, so reversing gives the order of arming.
@@ -177,7 +178,7 @@ impl Wheel {
                 // SAFETY: nodes in the wheel are alive and of this thread (`arm`).
                 let timer_ref = unsafe { timer.as_ref() };
                 node = timer_ref.next.get();
-                if timer_ref.tick.get() <= start {
+                if timer_ref.tick.get() <= self.now {
                     timer_ref.list.set(IDLE);
                     self.armed -= 1;
                     fire(timer);
