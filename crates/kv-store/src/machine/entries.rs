@@ -12,6 +12,7 @@ use kv_protocol::command::effect::{self, Effect, EffectReader};
 use kv_protocol::command::program::{Body, Entry};
 use kv_protocol::command::write::MAX_VALUE_BYTES;
 use kv_protocol::command::{CommandError, DecodeError, Outcome};
+use kv_values::tunable::Tunable;
 use raft_core::core::{self, EntryId, EntryKind, Run, Term};
 use smallvec::SmallVec;
 
@@ -27,14 +28,12 @@ const MAX_UNPUBLISHED_BYTES: usize = 16 << 20;
 
 /// With this number of stored changes, a publication comes before the next set. The buffer of the
 /// replaced values then stays in the CPU's cache, and that of the changes is not copied to grow.
-const PUBLISHED_CHANGES: usize = 128;
+const PUBLISHED_CHANGES: Tunable = Tunable::new(128, &[128, 128, 1]);
 
 /// A long adopted set is published in parts, so that its replaced values stay in the CPU's cache. A
-/// part has at least [`PUBLISHED_CHANGES`] changes, and this number of bytes in keys and strings.
-const PART_BYTES: usize = 12 << 10;
-
-/// Fewer entries at the end of a set join the part before them.
-const MIN_LAST_PART_ENTRIES: usize = 64;
+/// part has at least [`PUBLISHED_CHANGES`] changes, and this number of bytes in keys and strings
+/// for each of those.
+const PART_BYTES_PER_CHANGE: usize = 96;
 
 /// An ordinary entry allocates at most `ORDINARY_BYTES` plus [`ORDINARY_FACTOR`] times its length.
 /// The size of the log stands for that. The rest counts as [`KvMachine::replay_bytes`].
@@ -68,15 +67,16 @@ struct Adopted {
 }
 
 impl Adopted {
-    /// Whether the committed entries that the store lacks fill a [part](PART_BYTES), and the rest
-    /// is worth another publication. Edits stay together, because only their result is stored.
+    /// Whether the committed entries that the store lacks fill a [part](PART_BYTES_PER_CHANGE), and
+    /// the rest fills half of one. Edits stay together, because only their result is stored.
     fn has_full_part(&self) -> bool {
         let start = |entry: usize| self.set.entries[entry].changes.start();
         let changes = start(self.committed) - start(self.stored);
         let rest = self.set.entries.len() - self.committed;
-        changes >= PUBLISHED_CHANGES
-            && rest >= MIN_LAST_PART_ENTRIES
-            && self.set.bytes_of(changes) >= PART_BYTES
+        let part = PUBLISHED_CHANGES.get();
+        changes >= part
+            && rest >= part / 2
+            && self.set.bytes_of(changes) >= part * PART_BYTES_PER_CHANGE
             && !self.set.has_edits()
     }
 }
@@ -121,18 +121,16 @@ impl KvMachine {
                 self.publish(self.index);
                 // The owner of the log may run on this worker, and has to send heartbeats.
                 fiber_runtime::yield_now();
-            } else if self.is_publication_due() {
+            } else if self.fresh.len() >= PUBLISHED_CHANGES.get() && self.unstored.is_empty() {
+                self.publish(self.index);
+            } else if self.unstored.adopted.as_ref().is_some_and(Adopted::has_full_part) {
+                tracing::debug!(target: "kvserver::machine::entries", "a change set is published in parts");
                 self.publish(self.index);
             }
-            next += self.take_entries(run, next..run.len().min(next + PREFETCHED_ENTRIES), outcomes)?;
+            let step = PREFETCHED_ENTRIES.min(PUBLISHED_CHANGES.get());
+            next += self.take_entries(run, next..run.len().min(next + step), outcomes)?;
         }
         Ok(())
-    }
-
-    /// Whether the entries so far are published before the next ones are taken.
-    fn is_publication_due(&self) -> bool {
-        let has_stored_many = self.fresh.len() >= PUBLISHED_CHANGES && self.unstored.is_empty();
-        has_stored_many || self.unstored.adopted.as_ref().is_some_and(Adopted::has_full_part)
     }
 
     fn max_unpublished_bytes(&self) -> usize {

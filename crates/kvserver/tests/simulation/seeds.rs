@@ -66,6 +66,7 @@ const RARE_PATHS: &[&str] = &[
     "a script runs again on another thread",
     "a job waits for the clients of the job before it",
     "a job defers the input of its clients",
+    "a change set is published in parts",
     "a connection moves to another worker",
     "a push queue has moved",
     "a broadcast waits for more messages",
