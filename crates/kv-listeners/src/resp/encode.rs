@@ -412,6 +412,7 @@ impl Output {
     /// Sends everything. When `to` does not wait and takes no more, the error is
     /// [`io::ErrorKind::WouldBlock`] and the next send goes on there. After any other error the
     /// connection is of no use any more, and the rest is gone.
+    #[inline(always)]
     pub fn send(&mut self, to: &mut impl Write) -> io::Result<()> {
         let result = if self.large.is_empty() { self.send_plain(to) } else { self.send_gathered(to) };
         if !matches!(&result, Err(error) if error.kind() == io::ErrorKind::WouldBlock) {
@@ -420,6 +421,7 @@ impl Output {
         result
     }
 
+    #[inline(always)]
     fn send_plain(&mut self, to: &mut impl Write) -> io::Result<()> {
         while self.sent < self.buffer.len() {
             self.sent += written(to.write(&self.buffer[self.sent..]))?;

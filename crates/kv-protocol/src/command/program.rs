@@ -147,10 +147,9 @@ impl Program {
     #[doc(hidden)]
     #[inline]
     pub fn drop_all(list: &mut Vec<Program>) {
-        if let [Program::Received(_)] = list[..]
-            && let Some(Program::Received(only)) = list.pop()
-        {
-            return drop(only);
+        // A single program gains nothing from a stock.
+        if list.len() == 1 {
+            return list.clear();
         }
         let mut stock = Stock::default();
         while let Some(last) = list.last() {

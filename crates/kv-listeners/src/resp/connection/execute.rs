@@ -115,7 +115,7 @@ impl ClientConnection<'_> {
             self.await_own_invalidations(batch);
         }
         self.end_batch(batch);
-        self.send()?;
+        self.send_inlined()?;
         self.hold_pushes(false);
         Ok(())
     }

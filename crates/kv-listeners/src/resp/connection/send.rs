@@ -18,8 +18,13 @@ use crate::resp::state::ServerState;
 
 impl ClientConnection<'_> {
     /// Sends the replies; what the client does not take at once goes to the backlog.
-    #[inline]
     pub(super) fn send(&mut self) -> Result<(), Disconnected> {
+        self.send_inlined()
+    }
+
+    /// [`ClientConnection::send`] for the one call that each batch makes.
+    #[inline(always)]
+    pub(super) fn send_inlined(&mut self) -> Result<(), Disconnected> {
         if self.output.error_count() > 0 {
             self.settle_errors();
         }
