@@ -28,6 +28,14 @@ impl<const N: usize> Histogram<N> {
         self.sum_ns.fetch_add(nanos.saturating_mul(times), Relaxed);
     }
 
+    /// Adds a count to each bucket. Those durations together take `sum_ns`.
+    pub fn add_all(&self, counts: &[u64; N], sum_ns: u64) {
+        for (own, count) in self.counts.iter().zip(counts).filter(|(_, count)| **count > 0) {
+            own.fetch_add(*count, Relaxed);
+        }
+        self.sum_ns.fetch_add(sum_ns, Relaxed);
+    }
+
     /// Counts one duration in `bucket` with a plain store, and leaves it out of the sum.
     #[inline]
     pub fn count_as_only_writer(&self, bucket: usize) {

@@ -1,7 +1,7 @@
 //! `PerThread`: state that every request touches, in one copy for each core, so that workers do not
 //! wait for each other's locks.
 //!
-//! The cost is that apply must visit each copy.
+//! The cost is that apply, or a reader of statistics, must visit each copy.
 
 use std::cell::Cell;
 use std::num::NonZero;
@@ -18,12 +18,17 @@ static SLOTS: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get).min(MAX_SLOTS));
 
 /// Returns the slot of this thread. Threads get theirs in turns.
+#[inline]
 pub(crate) fn slot() -> usize {
-    static NEXT: AtomicUsize = AtomicUsize::new(0);
     thread_local!(static OWN: Cell<Option<usize>> = const { Cell::new(None) });
-    let own = OWN.get().unwrap_or_else(|| NEXT.fetch_add(1, Ordering::Relaxed) % *SLOTS);
-    OWN.set(Some(own));
-    own
+    #[cold]
+    fn assign() -> usize {
+        static NEXT: AtomicUsize = AtomicUsize::new(0);
+        let own = NEXT.fetch_add(1, Ordering::Relaxed) % *SLOTS;
+        OWN.set(Some(own));
+        own
+    }
+    OWN.get().unwrap_or_else(assign)
 }
 
 /// One value behind a lock for each [slot].
@@ -39,15 +44,21 @@ impl<T> PerThread<T> {
         self.0[slot].lock(body)
     }
 
+    /// Locks the value of this thread.
+    #[inline(always)]
+    pub fn lock_own<R>(&self, body: impl FnOnce(&mut T) -> R) -> R {
+        self.0[slot()].lock(body)
+    }
+
     /// Locks one value after the other.
-    pub(crate) fn for_each(&self, mut body: impl FnMut(&mut T)) {
+    pub fn for_each(&self, mut body: impl FnMut(&mut T)) {
         self.0.iter().for_each(|value| value.lock(&mut body));
     }
 }
 
 impl<T: Clone> PerThread<T> {
     pub fn get(&self) -> T {
-        self.lock(slot(), |value| value.clone())
+        self.lock_own(|value| value.clone())
     }
 
     /// Until it returns, some threads may see the former value.

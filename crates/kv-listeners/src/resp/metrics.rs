@@ -6,7 +6,8 @@ use kv_process::metrics::{Counter, Gauge, Histogram, Registry};
 use kv_protocol::command::Error;
 use kv_store::redis;
 
-/// What the listener counts.
+/// What the listener counts. `times`, `duration`, `hits` and `misses` are current after
+/// [`Latencies::flush`](super::latency::Latencies::flush).
 pub(super) struct Metrics {
     /// By the `id` of the command.
     pub(super) requests: Vec<Arc<Counter>>,

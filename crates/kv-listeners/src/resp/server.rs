@@ -12,7 +12,7 @@ use fiber_runtime::{FiberBuilder, time};
 use kv_config::Password;
 use kv_node::traces::Traces;
 use kv_process::background::Job;
-use kv_process::metrics::Registry;
+use kv_process::metrics::{Registry, Sample};
 use kv_process::runtime::placement::Placement;
 use kv_process::runtime::spawn_for;
 use kv_protocol::wire::proto::ClientsResponse;
@@ -203,7 +203,9 @@ impl session::Listener for ForScripts {
     }
 
     fn note_call(&self, spec: &Spec, took: Duration, has_failed: bool) {
-        self.state.upgrade().inspect(|state| state.statistics.latencies.count_call(spec, took, has_failed));
+        self.state
+            .upgrade()
+            .inspect(|state| state.statistics.latencies.count_call(spec, Sample::of(took), has_failed));
     }
 
     fn no_such_database(&self, number: i64) -> &'static str {

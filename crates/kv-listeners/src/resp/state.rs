@@ -108,7 +108,7 @@ impl ServerState {
         let settings = Arc::<Settings>::default();
         let metrics = Arc::new(Metrics::new(registry));
         let access = Access::new(&node, &timeouts);
-        let statistics = Statistics::new(&node, &settings, &metrics, &listener);
+        let statistics = Statistics::new(&node, &settings, &metrics, registry, &listener);
 
         let stop = Arc::<Stop>::default();
         let blocked = Arc::new(Blocked::new(cluster.map(|it| it.blocked_sockets()).unwrap_or_default()));

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
+use kv_process::metrics::{Registry, Sample};
 use kv_process::runtime::date::unix_time;
 use kv_store::redis::{self, Spec};
 use serde::{Deserialize, Serialize};
@@ -41,7 +42,7 @@ pub struct Statistics {
     pub(super) slow: SlowLog,
     /// The times that are near the beginning and the end of the last fast command in the slow log.
     last_wait: Spin<Option<[Range<Instant>; 2]>>,
-    pub(super) latencies: Latencies,
+    pub(super) latencies: Arc<Latencies>,
     pub(super) errors: Errors,
     rate: Spin<Rate>,
     /// The counts at the last `CONFIG RESETSTAT`.
@@ -53,6 +54,7 @@ impl Statistics {
         node: &Arc<NodeApi>,
         settings: &Arc<Settings>,
         metrics: &Arc<Metrics>,
+        registry: &Registry,
         listener: &Arc<Listener<Client>>,
     ) -> Arc<Statistics> {
         Arc::new(Statistics {
@@ -62,7 +64,7 @@ impl Statistics {
             listener: Arc::clone(listener),
             slow: SlowLog::default(),
             last_wait: Spin::default(),
-            latencies: Latencies::default(),
+            latencies: Latencies::new(metrics, registry),
             errors: Errors::default(),
             rate: Spin::new(Rate { at: time::now(), commands: 0, per_second: 0 }),
             reset_at: Spin::default(),
@@ -87,6 +89,7 @@ impl Statistics {
 
     /// Since the start.
     pub fn command_totals(&self) -> CommandTotals {
+        self.latencies.flush();
         let metrics = &self.metrics;
         let all = redis::commands().zip(metrics.requests.iter().zip(&metrics.times));
         all.filter(|(_, (requests, _))| requests.get() > 0)
@@ -102,7 +105,7 @@ impl Statistics {
         took: Duration,
         has_failed: bool,
     ) {
-        self.latencies.count_call(spec, took, has_failed);
+        self.latencies.count_call(spec, Sample::of(took), has_failed);
         self.note_if_slow(connection, spec, || words, took.as_nanos() as u64);
     }
 
@@ -180,6 +183,7 @@ impl Statistics {
     }
 
     fn since_start(&self) -> Totals {
+        self.latencies.flush();
         let metrics = &self.metrics;
         Totals {
             commands: metrics.commands(),

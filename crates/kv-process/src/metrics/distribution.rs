@@ -30,6 +30,33 @@ pub(super) const BOUNDS_NS: [u64; BUCKETS - 1] = {
     bounds
 };
 
+/// Divides each power of two into 16 cells. A cell is narrower than a bucket, so it has at most one
+/// bound.
+#[inline]
+const fn cell(nanos: u64) -> usize {
+    let shift = (nanos | 16).ilog2() - 4;
+    (shift as usize) * 16 + (nanos >> shift) as usize
+}
+
+/// For each [`cell`] up to the last bound, the number of bounds in the cells before it.
+static BOUNDS_BEFORE: [u8; cell(BOUNDS_NS[BUCKETS - 2]) + 1] = {
+    let mut counts = [0; _];
+    let mut index = 1;
+    while index < counts.len() {
+        let before = counts[index - 1];
+        counts[index] = before + (cell(BOUNDS_NS[before as usize]) < index) as u8;
+        index += 1;
+    }
+    counts
+};
+
+/// Returns the bucket of a duration. Each request needs one, and a binary search has eight steps.
+#[inline]
+pub(super) fn bucket_of(nanos: u64) -> usize {
+    let Some(&before) = BOUNDS_BEFORE.get(cell(nanos)) else { return BUCKETS - 1 };
+    usize::from(before) + usize::from(BOUNDS_NS[usize::from(before)] < nanos)
+}
+
 /// The buckets that are not empty, in ascending order, each with its count.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Distribution(Vec<(u8, u64)>);

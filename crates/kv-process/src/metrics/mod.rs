@@ -40,10 +40,14 @@ use crate::background::Failures;
 pub struct Registry {
     /// A scrape shares the list, and a new series copies it meanwhile.
     families: Arc<Spin<Arc<Vec<Family>>>>,
+    /// See [`Registry::before_reads`].
+    flushes: Arc<Spin<Arc<[Flush]>>>,
     /// Each part that has metrics reports the failures of its background jobs here.
     #[doc(hidden)]
     pub failures: Failures,
 }
+
+type Flush = Arc<dyn Fn() + Send + Sync>;
 
 /// All metrics of one name. They differ in their labels.
 #[derive(Clone)]
@@ -149,10 +153,24 @@ impl Registry {
         })
     }
 
+    /// Calls `flush` before each reading, for a part whose workers gather their counts separately.
+    #[doc(hidden)]
+    pub fn before_reads(&self, flush: impl Fn() + Send + Sync + 'static) {
+        let flush: Flush = Arc::new(flush);
+        self.flushes.lock(|all| *all = all.iter().cloned().chain([flush]).collect());
+    }
+
+    /// Returns the families with current values. They are read outside the lock: a scrape must not
+    /// hold up a connection that registers.
+    fn current(&self) -> Arc<Vec<Family>> {
+        self.flushes.lock(|all| Arc::clone(all)).iter().for_each(|flush| flush());
+        self.families.lock(|families| Arc::clone(families))
+    }
+
     /// The counters of this name together, as far as `counts` accepts the value of their one label.
     #[doc(hidden)]
     pub fn sum_where(&self, name: &str, counts: impl Fn(&str) -> bool) -> u64 {
-        let families = self.families.lock(|families| Arc::clone(families));
+        let families = self.current();
         let figure = |(labels, series): &(String, Series)| match series {
             Series::Counter(it) if it.get() > 0 && labels.split('"').nth(1).is_some_and(&counts) => it.get(),
             _ => 0,
@@ -162,51 +180,50 @@ impl Registry {
 
     /// All counters and gauges of this name together.
     pub fn sum(&self, name: &str) -> u64 {
-        self.fold(name, |series| match series {
-            Series::Counter(counter) => counter.get(),
-            Series::Gauge(gauge) => u64::try_from(gauge.get()).unwrap_or(0),
-            Series::Seconds(_) | Series::Histogram(_) => 0,
-        })
+        let mut sum = 0;
+        self.visit(&[name], |series| match series {
+            Series::Counter(counter) => sum += counter.get(),
+            Series::Gauge(gauge) => sum += u64::try_from(gauge.get()).unwrap_or(0),
+            Series::Seconds(_) | Series::Histogram(_) => {}
+        });
+        sum
     }
 
     /// How many durations the histograms of this name have counted, and their sum in microseconds.
     pub fn durations(&self, name: &str) -> (u64, u64) {
-        let sum = |figure: fn(&Histogram) -> u64| {
-            self.fold(
-                name,
-                |series| if let Series::Histogram(histogram) = series { figure(histogram) } else { 0 },
-            )
-        };
-        (sum(Histogram::count), sum(Histogram::microseconds))
+        let mut count = 0;
+        let mut microseconds = 0;
+        self.visit(&[name], |series| {
+            if let Series::Histogram(histogram) = series {
+                count += histogram.count();
+                microseconds += histogram.microseconds();
+            }
+        });
+        (count, microseconds)
     }
 
     /// What the histograms of these names have counted, together.
     #[doc(hidden)]
     pub fn distribution(&self, names: &[&str]) -> Distribution {
         let mut parts = Vec::new();
-        self.families.lock(|families| {
-            let named = families.iter().filter(|family| names.contains(&family.name));
-            for (_, series) in named.flat_map(|family| &family.series) {
-                if let Series::Histogram(histogram) = series {
-                    parts.push(histogram.distribution());
-                }
+        self.visit(names, |series| {
+            if let Series::Histogram(histogram) = series {
+                parts.push(histogram.distribution());
             }
         });
         Distribution::sum(&parts)
     }
 
-    fn fold(&self, name: &str, figure: impl Fn(&Series) -> u64) -> u64 {
-        self.families.lock(|families| {
-            let family = families.iter().find(|family| family.name == name);
-            family.map_or(0, |family| family.series.iter().map(|(_, series)| figure(series)).sum())
-        })
+    /// Calls `visit` for each series of these names.
+    fn visit(&self, names: &[&str], mut visit: impl FnMut(&Series)) {
+        let families = self.current();
+        let named = families.iter().filter(|family| names.contains(&family.name));
+        named.flat_map(|family| &family.series).for_each(|(_, series)| visit(series));
     }
 
     /// Appends every metric in the Prometheus text format.
     pub fn encode(&self, out: &mut String) {
-        // The values are read outside the lock: a scrape must not hold up a connection that
-        // registers.
-        let families = self.families.lock(|families| Arc::clone(families));
+        let families = self.current();
         let mut text = Text::new(out);
         for Family { name, help, series } in &*families {
             let kind = match series.first() {

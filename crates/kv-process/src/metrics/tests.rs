@@ -114,3 +114,13 @@ fn the_process_has_memory_and_threads() {
     process::encode(&mut out);
     assert!(out.contains("process_resident_memory_bytes "));
 }
+
+#[test]
+fn a_duration_is_in_the_first_bucket_whose_bound_it_does_not_pass() {
+    use super::distribution::{BOUNDS_NS, bucket_of};
+    let cells = (0..59).flat_map(|shift| (1..32).map(move |digits: u64| digits << shift));
+    for nanos in BOUNDS_NS.into_iter().chain(cells).chain([u64::MAX - 1]).flat_map(|edge| edge - 1..=edge + 1)
+    {
+        assert_eq!(bucket_of(nanos), BOUNDS_NS.partition_point(|bound| *bound < nanos), "{nanos} ns");
+    }
+}

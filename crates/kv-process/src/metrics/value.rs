@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use super::distribution::{BOUNDS_NS, BUCKETS, Distribution};
+use super::distribution::{BOUNDS_NS, BUCKETS, Distribution, bucket_of};
 use super::text::Text;
 
 /// A number that only grows.
@@ -72,7 +72,7 @@ impl Sample {
     #[inline]
     pub fn of(duration: Duration) -> Sample {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-        Sample { nanos, bucket: BOUNDS_NS.partition_point(|&bound| bound < nanos) }
+        Sample { nanos, bucket: bucket_of(nanos) }
     }
 
     #[inline]
@@ -97,6 +97,10 @@ impl Buckets {
         self.0[sample.bucket] += times;
     }
 
+    pub fn add_all(&mut self, other: &Buckets) {
+        self.0.iter_mut().zip(&other.0).for_each(|(own, count)| *own += count);
+    }
+
     #[inline]
     pub fn distribution(&self) -> Distribution {
         Distribution::new(self.0)
@@ -117,14 +121,14 @@ impl Histogram {
     /// Counts the same duration `times` times, as for the requests of one batch.
     #[inline]
     pub fn observe_many(&self, duration: Duration, times: u64) {
-        self.add(Sample::of(duration), times);
+        let Sample { nanos, bucket } = Sample::of(duration);
+        self.0.add(bucket, nanos, times);
     }
 
-    /// As [`Histogram::observe_many`].
-    #[inline]
+    /// Counts the durations in `buckets`, which together take `sum_ns`.
     #[doc(hidden)]
-    pub fn add(&self, Sample { nanos, bucket }: Sample, times: u64) {
-        self.0.add(bucket, nanos, times);
+    pub fn add_all(&self, buckets: &Buckets, sum_ns: u64) {
+        self.0.add_all(&buckets.0, sum_ns);
     }
 
     /// How many durations were counted.

@@ -327,7 +327,6 @@ impl ClientConnection<'_> {
         let count = answers.len();
         let end = time::now();
         let took = Sample::of(end.saturating_duration_since(start));
-        self.server.metrics.duration.add(took, count as u64);
         assert!((1..=programs.len()).contains(&count), "{count} answers to {} requests", programs.len());
         if took.nanos < STALL_NANOS && !has_errors {
             self.session.pipeline.renew();
@@ -639,7 +638,7 @@ impl ClientConnection<'_> {
                 }
             }
         };
-        self.server.statistics.latencies.count_call(spec, Duration::ZERO, true);
+        self.server.statistics.latencies.count_call(spec, Sample::of(Duration::ZERO), true);
         planned.reply(&mut self.output, |out| out.error(error));
         Next::Request
     }

@@ -11,6 +11,7 @@ use super::plan::{Planned, Series, Step};
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Batch;
 use crate::resp::encode::Version;
+use crate::resp::latency::Answered;
 use crate::resp::reply::{self, Answer, Part, Transaction};
 
 /// The size at which waiting replies are sent, though the batch goes on.
@@ -73,35 +74,29 @@ impl ClientConnection<'_> {
         self.send()
     }
 
-    /// All workers share the counters, so a series changes each of them once.
+    /// Adds the answers to a series to the statistics, all at once.
     fn count_answers(&mut self, spec: &Spec, answers: &[Answer], took: Sample) {
-        let metrics = &self.server.metrics;
         let latencies = &self.server.statistics.latencies;
-        let mut calls = answers.len() as u64;
-        metrics.times[spec.command_id].add(took.nanos * calls);
+        let requests = answers.len() as u64;
+        let mut answered = Answered { requests, calls: requests, hits: 0, misses: 0 };
         for answer in answers.iter().filter(|answer| matches!(answer, Ok(Reply::Error(_)) | Err(_))) {
             std::hint::cold_path();
             if reply::is_refusal(answer) {
-                calls -= 1;
+                answered.calls -= 1;
                 latencies.count_rejected(spec);
             } else {
                 latencies.count_failed(spec);
             }
         }
-        if calls > 0 {
-            latencies.count(spec, took, calls);
-            if spec.writes() {
-                self.resend.forbid();
+        if spec.has(LOOKUP) {
+            for (found, asked) in answers.iter().map(reply::lookups) {
+                answered.hits += found;
+                answered.misses += asked - found;
             }
         }
-        if spec.has(LOOKUP) {
-            let (found, asked) =
-                answers.iter().map(reply::lookups).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
-            for (counter, count) in [(&metrics.hits, found), (&metrics.misses, asked - found)] {
-                if count > 0 {
-                    counter.add(count);
-                }
-            }
+        latencies.count_answers(spec, took, answered);
+        if answered.calls > 0 && spec.writes() {
+            self.resend.forbid();
         }
     }
 
@@ -135,10 +130,7 @@ impl ClientConnection<'_> {
                 if spec.writes() {
                     self.resend.forbid();
                 }
-                self.server.statistics.latencies.count(spec, took, 1);
-                if let Reply::Error(_) = reply {
-                    self.server.statistics.latencies.count_failed(spec);
-                }
+                self.server.statistics.latencies.count_call(spec, took, matches!(reply, Reply::Error(_)));
             }
         }
         let is_executed = reply::encode_transaction(&mut self.output, version, answer, parts);

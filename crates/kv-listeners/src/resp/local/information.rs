@@ -362,9 +362,9 @@ fn cpu_section(_: &Source<'_>, put: Put<'_>) {
 
 /// How often each command was called, and how long the node took for it.
 fn commands_section(source: &Source<'_>, put: Put<'_>) {
-    for spec in redis::rows() {
-        let Figures { calls, nanoseconds, rejected, failed } =
-            source.server.statistics.latencies.figures(spec);
+    for (spec, Figures { calls, nanoseconds, rejected, failed }) in
+        source.server.statistics.latencies.figures()
+    {
         let microseconds = nanoseconds / 1000;
         if calls + rejected > 0 {
             let each = microseconds as f64 / calls.max(1) as f64;
