@@ -81,8 +81,7 @@ pub(crate) struct Contents {
     floor: AtomicU64,
     /// Only the writer publishes and moves the horizon, so a pin that it has missed is of the
     /// published revision, or in the slot of an older pin.
-    pub(super) pins: PerThread<Pins>,
-    summary: PerThread<Arc<Summary>>,
+    pub(super) readers: PerThread<Readers>,
     /// Set before a revision of a shard is published. Relaxed: the publication orders it.
     pub(crate) is_shard: AtomicBool,
     /// Set before a revision with the record of a source is published, and cleared after one
@@ -92,6 +91,13 @@ pub(crate) struct Contents {
     pub(crate) may_have_settings: AtomicBool,
     /// It lacks the keys of clients, see [`Contents::vacated`].
     pub(super) is_vacated: bool,
+}
+
+/// What the readers of one slot share. A batch needs both parts, so they have one lock.
+#[derive(Debug, Default)]
+pub(super) struct Readers {
+    pub(super) pins: Pins,
+    summary: Arc<Summary>,
 }
 
 impl Contents {
@@ -116,8 +122,7 @@ impl Contents {
             horizon: AtomicU64::new(0),
             floor: AtomicU64::new(0),
 
-            pins: PerThread::default(),
-            summary: PerThread::default(),
+            readers: PerThread::default(),
             is_shard: AtomicBool::new(false),
             may_have_source: AtomicBool::new(false),
             may_have_settings: AtomicBool::new(false),
@@ -164,7 +169,7 @@ impl Contents {
 
     /// The counts at the published revision.
     pub(crate) fn summary(&self) -> Arc<Summary> {
-        self.summary.get()
+        self.readers.lock_own(|readers| Arc::clone(&readers.summary))
     }
 
     /// The time of the log at a revision.
@@ -186,7 +191,8 @@ impl Contents {
             "{} is published after {published}",
             summary.applied_index
         );
-        self.summary.set(&Arc::new(summary));
+        let summary = Arc::new(summary);
+        self.readers.for_each(|readers| readers.summary = Arc::clone(&summary));
         self.hashes.note(summary.applied_index, summary.state_hash);
         self.next_deadline.store(summary.next_deadline, Ordering::Relaxed);
         let memory_bytes = summary.databases.iter().map(DatabaseCounts::memory_bytes).sum();
@@ -222,7 +228,7 @@ impl Contents {
     /// What readers may need at the moment.
     pub(crate) fn horizon(&self) -> Horizon {
         let mut horizon = Horizon::from(self.published.load(Ordering::Acquire));
-        self.pins.for_each(|pins| pins.hold_back(&mut horizon));
+        self.readers.for_each(|readers| readers.pins.hold_back(&mut horizon));
         horizon
     }
 
@@ -231,9 +237,21 @@ impl Contents {
         self.database(database).empty(revision, self.horizon.load(Ordering::SeqCst));
     }
 
+    /// Keeps only the published revision readable, and returns its counts. During a publication it
+    /// returns `None`, because the counts are ahead.
+    pub(super) fn hold_with_summary(&self, slot: usize) -> Option<Arc<Summary>> {
+        self.readers.lock(slot, |Readers { pins, summary }| {
+            if summary.applied_index != self.published.load(Ordering::Acquire) {
+                return None;
+            }
+            pins.add(summary.applied_index, Reach::One);
+            Some(Arc::clone(summary))
+        })
+    }
+
     /// Keeps `revision` readable, or the published one if none is named.
     pub(super) fn hold(&self, slot: usize, revision: Option<u64>, reach: Reach) -> u64 {
-        self.pins.lock(slot, |pins| {
+        self.readers.lock(slot, |Readers { pins, .. }| {
             let revision = revision.unwrap_or_else(|| self.published.load(Ordering::Acquire));
             let floor = self.floor.load(Ordering::SeqCst);
             assert!(floor <= revision, "revision {revision} is below {floor} and cannot be pinned");

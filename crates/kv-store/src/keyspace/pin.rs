@@ -15,6 +15,7 @@ use super::horizon::Reach;
 use super::item::Item;
 use super::page::HeldValue;
 use super::sessions::SessionRecord;
+use super::summary::Summary;
 use crate::per_thread;
 
 /// A revision that is kept readable. While it lives, versions it can see are not removed: drop it
@@ -33,6 +34,17 @@ impl Pin {
         Pin { contents, revision, reach, slot }
     }
 
+    /// Pins only the published revision, and returns its counts.
+    pub(super) fn with_summary(contents: Arc<Contents>) -> (Pin, Arc<Summary>) {
+        let slot = per_thread::slot();
+        loop {
+            if let Some(summary) = contents.hold_with_summary(slot) {
+                return (Pin { contents, revision: summary.applied_index, reach: Reach::One, slot }, summary);
+            }
+            std::hint::spin_loop();
+        }
+    }
+
     /// Pins only a revision that the writer has applied, published or not.
     pub(crate) fn at(contents: &Arc<Contents>, revision: u64) -> Pin {
         Pin::new(Arc::clone(contents), per_thread::slot(), Some(revision), Reach::Long)
@@ -49,7 +61,7 @@ impl Pin {
 
     /// Another pin of the same revision.
     pub(crate) fn again(&self) -> Pin {
-        self.contents.pins.lock(self.slot, |pins| pins.add(self.revision, self.reach));
+        self.contents.readers.lock(self.slot, |readers| readers.pins.add(self.revision, self.reach));
         Pin { contents: Arc::clone(&self.contents), ..*self }
     }
 
@@ -237,6 +249,6 @@ impl Drop for Pin {
         if self.reach == Reach::Long {
             (0..DATABASES).for_each(|database| self.contents.database(database).end_pass(self.revision));
         }
-        self.contents.pins.lock(self.slot, |pins| pins.remove(self.revision, self.reach));
+        self.contents.readers.lock(self.slot, |readers| readers.pins.remove(self.revision, self.reach));
     }
 }

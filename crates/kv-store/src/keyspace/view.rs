@@ -247,14 +247,7 @@ impl View {
 
     /// Pins the published revision, and returns its counts.
     pub fn pin_with_summary(self) -> (Pin, Arc<Summary>) {
-        let mut pin = Pin::new(self.contents, per_thread::slot(), None, Reach::One);
-        loop {
-            let summary = pin.contents.summary();
-            if summary.applied_index == pin.revision() {
-                return (pin, summary);
-            }
-            pin = View { contents: Arc::clone(&pin.contents) }.pin_one();
-        }
+        Pin::with_summary(self.contents)
     }
 
     /// Answers one read; one that names several keys sees all of them at the same revision.
