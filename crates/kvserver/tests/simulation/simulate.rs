@@ -40,7 +40,10 @@ pub(crate) fn simulate_in(sim: Sim, body: impl FnOnce() + Send) -> Trace {
             network::set_latency(Duration::ZERO..=Duration::ZERO);
             let watchdog = || {
                 time::sleep(TIME_LIMIT);
-                panic!("the simulation has not ended after {TIME_LIMIT:?}");
+                panic!(
+                    "the simulation has not ended after {TIME_LIMIT:?}\n{}",
+                    fiber_runtime::diagnostics::dump()
+                );
             };
             spawn(watchdog).detach();
             body();
