@@ -46,6 +46,8 @@ enum End {
     Compacted {
         oldest: u64,
     },
+    /// The node reports the changes of this other shard, whose revisions continue nothing.
+    Foreign(ShardId),
     /// The node has ended it, or says nothing.
     Other(&'static str),
 }
@@ -99,6 +101,10 @@ impl Stream {
                     }
                     return Err(WatchError::Compacted { from: self.request.from, oldest });
                 }
+                Ok(End::Foreign(shard)) => {
+                    let reason = format!("a node of shard {} has become a part of shard {shard}", self.shard);
+                    return Err(WatchError::Lost { reason, next: self.request.from });
+                }
                 Ok(End::Other(reason)) => attempts.note_silence(reason.to_owned()),
                 Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
                     attempts.note_silence("the node runs 0.1.0, which has no watches".to_owned());
@@ -135,6 +141,7 @@ impl Stream {
                 return Ok(End::Compacted { oldest: part.oldest });
             }
             let (found, changes) = match part.changes.first().and_then(epoch) {
+                Some(found) if found.shard != self.shard => return Ok(End::Foreign(found.shard)),
                 Some(found) => (found, None),
                 None => match part.changes.into_iter().map(change).collect::<Option<Vec<Change>>>() {
                     // Nodes before 0.3.0 have no shards, and report no epoch.

@@ -41,6 +41,10 @@ fn unavailable(reason: impl ToString) -> Status {
     Status::new(Code::Unavailable, reason.to_string())
 }
 
+fn other_shard(own: ShardId) -> Status {
+    Status::invalid_argument(format!("the watch is for another shard than {own}"))
+}
+
 impl KvService {
     /// Returns where a watch begins in the log of this shard, and the shard's id as revisions have
     /// it.
@@ -52,7 +56,7 @@ impl KvService {
         if tag(cx, SHARD).is_some_and(|named: ShardId| named != shard)
             || (request.from != 0 && (request.from ^ bits) >> SHARD_BIT != 0)
         {
-            return Err(Status::invalid_argument(format!("the watch is for another shard than {shard}")));
+            return Err(other_shard(shard));
         }
         let applied = || self.barrier.revision_now(time::now() + DEFAULT_DEADLINE).map_err(unavailable);
         let cursor = match (request.from, tag(cx, AFTER_MOVE)) {
@@ -120,6 +124,10 @@ impl proto::KvWatch for KvService {
             };
             match epoch {
                 Some(epoch) if epoch.index <= cursor.revision => {
+                    // Until a node has loaded its state, it counts as a part of the first shard.
+                    if last_epoch.is_none() && u64::from(epoch.shard) << SHARD_BIT != shard_bits {
+                        return Err(other_shard(epoch.shard));
+                    }
                     if cx.metadata().get(SHARD).is_some() {
                         parts.send(&part(vec![KeyChange::from(&*epoch)], cursor))?;
                     } else if !Slots::of_scope(&scope).without(&epoch.slots).is_empty() {

@@ -25,5 +25,6 @@ mod shared_jobs;
 mod slow_links;
 mod stalls;
 mod subscribers;
+mod watches;
 
 use crate::scenario::scenario;
