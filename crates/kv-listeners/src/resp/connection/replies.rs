@@ -10,7 +10,7 @@ use kv_store::redis::spec::{FAST, LOOKUP};
 use super::plan::{Planned, Series, Step};
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Batch;
-use crate::resp::encode::Version;
+use crate::resp::encode::{Output, Version};
 use crate::resp::latency::Answered;
 use crate::resp::reply::{self, Answer, Part, Transaction};
 
@@ -33,7 +33,7 @@ impl ClientConnection<'_> {
     }
 
     /// Encodes the replies that `answers` complete, in the order of the requests, sending whenever
-    /// enough of them wait.
+    /// enough of them wait. The statistics get all answers, even if the client leaves meanwhile.
     pub(super) fn encode(
         &mut self,
         batch: &Batch,
@@ -41,11 +41,12 @@ impl ClientConnection<'_> {
         mut answers: &[Answer],
         took: Sample,
     ) -> Result<(), Disconnected> {
+        let mut sent = Ok(());
         for step in &mut planned.steps[planned.encoded..] {
             match step {
                 Step::Local(reply) => {
                     self.output.append(std::mem::take(reply));
-                    self.send_if_long()?;
+                    self.send_if_long(&mut sent);
                 }
                 Step::Node(series) => {
                     let own;
@@ -53,7 +54,7 @@ impl ClientConnection<'_> {
                     self.count_answers(series.spec, own, took);
                     for answer in own {
                         self.encode_answer(batch, series, answer, took);
-                        self.send_if_long()?;
+                        self.send_if_long(&mut sent);
                     }
                     if !series.requests.is_empty() {
                         break;
@@ -62,16 +63,20 @@ impl ClientConnection<'_> {
             }
             planned.encoded += 1;
         }
-        Ok(())
+        sent
     }
 
+    /// Sends the replies if enough of them wait. Once `sent` is an error, it drops them instead.
     #[inline]
-    fn send_if_long(&mut self) -> Result<(), Disconnected> {
+    fn send_if_long(&mut self, sent: &mut Result<(), Disconnected>) {
         if self.output.len() < SEND_BYTES {
-            return Ok(());
+            return;
         }
         std::hint::cold_path();
-        self.send()
+        match sent {
+            Ok(()) => *sent = self.send(),
+            Err(Disconnected) => self.output = Output::new(),
+        }
     }
 
     /// Adds the answers to a series to the statistics, all at once.

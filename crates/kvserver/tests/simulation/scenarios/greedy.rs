@@ -213,3 +213,35 @@ fn a_consumer_far_behind_gets_all_entries_in_portions() {
         assert_eq!(client.call("XPENDING jobs g").items()[0].number(), 100);
     });
 }
+
+#[test]
+fn executed_commands_are_counted_although_their_client_leaves_before_large_replies() {
+    const CLIENTS: usize = 5;
+    scenario(Layout::default(), |cluster| {
+        let node = &cluster.followers(0)[0];
+        let mut observer = node.connect();
+        observer.call("SETRANGE page 1100000 x");
+        let before = node.metric("kv_request_duration_seconds_count");
+
+        // A close with unread input resets the connection, so the first send of the node fails.
+        // Commands that the node has not begun by then are never executed.
+        for _ in 0..CLIENTS {
+            let mut client = node.connect();
+            client.send("PING");
+            time::sleep(Duration::from_millis(100));
+            client.send("INCR n\nGET page\nINCR n\nGET page\nMULTI\nINCR n\nEXEC");
+        }
+        time::sleep(Duration::from_secs(1));
+
+        let timed = node.metric("kv_request_duration_seconds_count") - before;
+        let statistics = observer.call("INFO commandstats");
+        let calls = |name: &str| {
+            let (_, rest) = statistics.text().split_once(&format!("cmdstat_{name}:calls=")).unwrap();
+            rest.split(',').next().unwrap().parse::<usize>().unwrap()
+        };
+        let increments = observer.call("GET n").number();
+        assert!(increments > CLIENTS, "no command after a large reply was executed");
+        assert_eq!(calls("incr"), increments);
+        assert_eq!(timed as usize, increments + calls("get"));
+    });
+}
