@@ -243,6 +243,10 @@ pub trait Cluster: Send + Sync {
     /// The reason, for people.
     fn move_leadership(&self, to: u64, deadline: Instant) -> Result<(), String>;
 
+    /// Whether another member has a slot map that this node has yet to load. Only a node that has
+    /// not caught up since its start waits for the answer.
+    fn lacks_slot_map(&self) -> bool;
+
     /// What a shard has just said about itself. It may wait for that, unless the shard is down.
     fn describe(&self, shard: ShardId) -> Option<Arc<Description>>;
 

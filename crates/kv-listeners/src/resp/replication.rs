@@ -117,11 +117,8 @@ impl<'a> Master<'a> {
             return Err(
                 "NOPERM a replica needs the right to back up: GET on all keys, and ACL LIST".to_owned()
             );
-        } else if node.routes().is_some() && self.port != Port::Cluster {
-            return Err(
-                "ERR the store has shards: use the cluster port of each one, or kvctl export".to_owned()
-            );
         }
+        self.refuse_part(node.routes().is_some())?;
         let is_psync = words.len() > 1;
         let greeting = is_psync.then(|| format!("+FULLRESYNC {} 0\r\n", random_id()));
         let deadline = time::now() + self.server.timeouts.request();
@@ -132,7 +129,7 @@ impl<'a> Master<'a> {
         if self.handshake.is_rdb_only {
             needs_mark()?;
             let pin = cluster.state_now(deadline).map_err(unavailable)?;
-            refuse_if_moving(&pin)?;
+            self.check_slots(&pin)?;
             return Ok(Start { pin, listener: None, greeting, needs_copy: true });
         } else if !is_psync {
             return Err("ERR SYNC needs REPLCONF rdb-only 1. A replica uses PSYNC".to_owned());
@@ -153,8 +150,22 @@ impl<'a> Master<'a> {
         }
         needs_mark()?;
         let pin = await_state(&listener, deadline, |pin| pin.source().is_none())?;
-        refuse_if_moving(&pin)?;
+        self.check_slots(&pin)?;
         Ok(Start { pin, listener: Some(listener), greeting, needs_copy: true })
+    }
+
+    /// Checks the state that the client is to get. A node that was behind at the request may have
+    /// learnt of the shards only with this state.
+    fn check_slots(&self, pin: &Pin) -> Result<(), String> {
+        let slots = slots_of(pin);
+        self.refuse_part(slots.is_some())?;
+        if slots.is_some_and(|(_, is_moving)| is_moving) { Err(unavailable(MOVING)) } else { Ok(()) }
+    }
+
+    /// Refuses a client that would take the keys of one shard for the whole store.
+    fn refuse_part(&self, has_shards: bool) -> Result<(), String> {
+        let refusal = "ERR the store has shards: use the cluster port of each one, or kvctl export";
+        if has_shards && self.port != Port::Cluster { Err(refusal.to_owned()) } else { Ok(()) }
     }
 
     /// Ends the record of the source, and returns the state that the source has.
@@ -168,6 +179,7 @@ impl<'a> Master<'a> {
         let is_there =
             |source: Source| matches!(&source.links[..], [link] if link.id == id && link.offset == offset);
         let pin = await_state(listener, deadline, |pin| pin.source().is_some_and(is_there))?;
+        self.refuse_part(pin.routes().is_some())?;
         match self
             .step(&Step::TakeOver { id: id.to_owned(), offset, replica: Some(self.name()) }, deadline)?
         {
@@ -262,10 +274,6 @@ impl<'a> Master<'a> {
 /// A replica that gets this error tries again. After others it falls back to `SYNC`.
 fn unavailable(reason: impl std::fmt::Display) -> String {
     format!("NOMASTERLINK {reason}")
-}
-
-fn refuse_if_moving(pin: &Pin) -> Result<(), String> {
-    if slots_of(pin).is_some_and(|(_, is_moving)| is_moving) { Err(unavailable(MOVING)) } else { Ok(()) }
 }
 
 const MOVING: &str = "slots of the shard are being moved";

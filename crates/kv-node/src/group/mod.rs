@@ -298,6 +298,12 @@ impl Group {
         self.has_caught_up.fetch_or(is_caught_up, Ordering::Relaxed) || is_caught_up
     }
 
+    /// Whether the node knows which shard it belongs to, if any. Until it has loaded its state, a
+    /// node of a shard has no slot map, just as one of a cluster without shards.
+    pub fn knows_shard(&self) -> bool {
+        self.has_caught_up_once() || self.store.routes().is_some()
+    }
+
     /// Whether this node leads.
     #[inline]
     pub fn leads(&self) -> bool {

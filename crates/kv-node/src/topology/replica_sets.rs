@@ -12,13 +12,15 @@ use kv_process::background::Job;
 use kv_process::runtime::{at_once, spawn_for};
 use kv_protocol::command::NodeStatus;
 use kv_protocol::slots::{FIRST_SHARD, Map, Ownership, ReplicaSet, Routes, ShardId};
-use kv_protocol::wire::shards::Description;
+use kv_protocol::wire::shards::{self, Description};
+use raft_core::core::NodeId;
 use raft_core::replica::Replica;
 
 use crate::auth::users::Auth;
 use crate::forward::leaders::LeaderCache;
 use crate::group::Group;
 use crate::group::cross_slot::CrossSlotCounters;
+use crate::peers::connections::Peers;
 use crate::peers::health::FailureDetector;
 use crate::peers::view::MemberView;
 use crate::shards::Shards;
@@ -33,11 +35,15 @@ const POLL_PERIOD: Duration = Duration::from_secs(1);
 /// How long the result of a poll is cached.
 const AGE: Duration = Duration::from_millis(200);
 
+/// How long a loading node waits to hear whether its cluster has shards.
+const MAP_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// Describes the shards: their members, leaders and sizes.
 pub struct Topology {
     pub config: Arc<Config>,
     pub cross_slot: Arc<CrossSlotCounters>,
     pub check_result: Arc<CheckResult>,
+    pub peers: Arc<Peers>,
     pub group: Arc<Group>,
     pub shards: Arc<Shards>,
     pub members: Arc<MemberView>,
@@ -107,6 +113,21 @@ impl Topology {
     pub fn describe_for_client(&self, shard: ShardId) -> Option<Arc<Description>> {
         let known = self.leaders.remote(shard).known();
         if known.is_down() { known.into_description() } else { self.describe_shard(shard, AGE) }
+    }
+
+    /// See `Cluster::lacks_slot_map`.
+    pub fn lacks_slot_map(&self) -> bool {
+        if self.group.knows_shard() {
+            return false;
+        }
+        let is_other = |id: &NodeId| *id != self.group.id();
+        let asked = match self.members.known_leader().filter(is_other) {
+            Some(leader) => vec![leader],
+            None => self.members.members_now().iter().map(|it| NodeId(it.id)).filter(is_other).collect(),
+        };
+        let deadline = self.group.call_deadline(MAP_TIMEOUT);
+        let map_of = |id| shards::map(self.peers.channel_to(&self.members.target(id)?), deadline).ok()?;
+        at_once(asked, map_of).iter().any(Option::is_some)
     }
 
     /// See `Cluster::replica_set`.

@@ -354,6 +354,10 @@ impl Cluster for Api {
         self.changes.move_leadership(&request, deadline).map_err(|status| status.message().to_owned())
     }
 
+    fn lacks_slot_map(&self) -> bool {
+        self.topology.lacks_slot_map()
+    }
+
     fn describe(&self, shard: ShardId) -> Option<Arc<Description>> {
         self.topology.describe_for_client(shard)
     }

@@ -240,6 +240,7 @@ impl Node {
             config: Arc::clone(&config),
             cross_slot: Arc::clone(&cross_slot),
             check_result: Arc::clone(&check_result),
+            peers: Arc::clone(&peers),
             group: Arc::clone(&group),
             shards: Arc::clone(&shards),
             members: Arc::clone(&members),

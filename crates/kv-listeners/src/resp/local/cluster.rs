@@ -22,6 +22,8 @@ use crate::resp::push::request::FROZEN_PAUSE;
 use crate::resp::reply::error_text;
 use crate::resp::state::ServerState;
 
+pub(super) const NO_SLOT_MAP: &str = "LOADING the node has not loaded the slot map yet";
+
 /// `WAIT replicas timeout`
 pub(super) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {
     let arguments = super::integer(words.get(1)).and_then(|wanted| Ok((wanted, timeout(words.get(2))?)));
@@ -103,6 +105,14 @@ fn await_replicas(context: &mut Context<'_>, wanted: usize, timeout: Option<Dura
 }
 
 pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arguments<'_>) {
+    let needs_map = !matches!(subcommand, Cluster::KeySlot);
+    if needs_map && context.server.node.cluster().is_some_and(|it| it.lacks_slot_map()) {
+        // The node would describe its own shard as the whole cluster. Clients ask another node.
+        return match subcommand {
+            Cluster::Slots => context.out.array(0),
+            _ => context.out.error(NO_SLOT_MAP),
+        };
+    }
     let shard = context.server.node.routes().map_or(FIRST_SHARD, |routes| routes.own.shard);
     match subcommand {
         Cluster::Info => info(context),

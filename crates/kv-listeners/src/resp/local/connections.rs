@@ -14,6 +14,7 @@ use fiber_runtime::time;
 use kv_node::shards::{Port, word};
 use kv_protocol::wire::proto::ClientsResponse;
 
+use super::cluster::NO_SLOT_MAP;
 use super::{Context, integer};
 use crate::listener::Connection;
 use crate::resp::client::{Client, Shown};
@@ -225,10 +226,14 @@ impl Question {
         if let Some(id) = foreign.first().filter(|_| is_local) {
             return Err(format!("ERR client ID {id} is from another node, or from before a restart"));
         }
+        let asks_others = !is_local && (self.filter.ids.is_none() || !foreign.is_empty());
+        if asks_others && server.node.cluster().is_some_and(|it| it.lacks_slot_map()) {
+            return Err(NO_SLOT_MAP.to_owned());
+        }
         let mut answers =
             Answers { all: self.answer(server, Some(context.connection.id)), ..Answers::default() };
         let is_complete = self.filter.most().is_some_and(|most| answers.all.count >= most);
-        if is_local || is_complete || (self.filter.ids.is_some() && foreign.is_empty()) {
+        if !asks_others || is_complete {
             return Ok(answers);
         }
         let nodes: BTreeSet<u64> = foreign.into_iter().filter_map(client_ids::node).collect();

@@ -7,6 +7,7 @@ mod connections;
 mod cross_slot;
 mod deadlines;
 mod differences;
+mod emptied;
 mod following;
 mod forwarding;
 mod greedy;
