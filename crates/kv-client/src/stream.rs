@@ -1,6 +1,7 @@
 //! The changes that one shard has for a watch. If a node is lost, another one continues.
 
 use std::collections::BTreeSet;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use fiber_rpc::{CallError, Channel, Code};
@@ -27,6 +28,8 @@ pub(super) enum News {
     SlotEpoch(SlotEpoch, oneshot::Sender<()>),
     /// With the revision that comes next.
     Changes(Vec<Change>, u64),
+    /// The last news, if the revisions of the nodes continue nothing that the watch has seen.
+    OtherLog,
     Failed(WatchError),
 }
 
@@ -46,8 +49,10 @@ enum End {
     Compacted {
         oldest: u64,
     },
-    /// The node reports the changes of this other shard, whose revisions continue nothing.
-    Foreign(ShardId),
+    /// The node belongs to another shard, so the clerk needs the slot map.
+    OtherShard,
+    /// See [`News::OtherLog`].
+    OtherLog,
     /// The node has ended it, or says nothing.
     Other(&'static str),
 }
@@ -57,6 +62,8 @@ enum End {
 struct Progress {
     /// The index of the last epoch. Each call repeats it.
     epoch: Option<u64>,
+    /// The first cluster ID that a node has reported.
+    cluster: Option<NonZeroU64>,
     has_news: bool,
 }
 
@@ -77,19 +84,23 @@ impl Stream {
         let mut progress = Progress::default();
         let mut without = BTreeSet::new();
         let mut oldest = u64::MAX;
+        let mut has_met_other_shard = false;
         loop {
             let members = endpoints.members(self.shard);
             node = (node + 1) % members.len();
             let end = self.follow(endpoints.watching_channel(&members[node]), &mut progress);
-            if std::mem::take(&mut progress.has_news) {
+            let is_other_shard = matches!(end, Ok(End::OtherShard));
+            // A loading node may have taken all the time to find that out.
+            let starts_anew =
+                std::mem::take(&mut progress.has_news) || (is_other_shard && !has_met_other_shard);
+            has_met_other_shard |= is_other_shard;
+            if starts_anew {
                 attempts = clerk.attempts();
                 without = BTreeSet::new();
                 oldest = u64::MAX;
             }
             // No deadline cuts a watch short, so its last end is the cause.
             attempts.reason.clear();
-            let is_other_shard =
-                matches!(&end, Err(CallError::Remote(it)) if it.code() == Code::InvalidArgument);
             match end {
                 Ok(End::Enough) => return Ok(()),
                 Ok(End::Compacted { oldest: found }) => {
@@ -101,9 +112,12 @@ impl Stream {
                     }
                     return Err(WatchError::Compacted { from: self.request.from, oldest });
                 }
-                Ok(End::Foreign(shard)) => {
-                    let reason = format!("a node of shard {} has become a part of shard {shard}", self.shard);
-                    return Err(WatchError::Lost { reason, next: self.request.from });
+                Ok(End::OtherLog) => {
+                    self.send(News::OtherLog);
+                    return Ok(());
+                }
+                Ok(End::OtherShard) => {
+                    attempts.note_silence(format!("the node is not of shard {}", self.shard))
                 }
                 Ok(End::Other(reason)) => attempts.note_silence(reason.to_owned()),
                 Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
@@ -132,17 +146,28 @@ impl Stream {
         let caller = Tagged::on(Tagged::on(channel, SHARD, Some(self.shard)), AFTER_MOVE, self.after_move);
         let client = KvWatchClient::new(caller);
         let mut parts = client.watch(&self.request, time::now() + CALL_TIME)?;
+        let mut has_begun = false;
         loop {
             let Ok(part) = with_timeout(SILENCE, || parts.recv()) else {
                 return Ok(End::Other("the node does not answer"));
             };
+            if matches!(&part, Err(CallError::Remote(it)) if it.code() == Code::InvalidArgument) {
+                return Ok(End::OtherShard);
+            }
             let Some(part) = part? else { return Ok(End::Other("the node has ended the watch")) };
             if part.oldest > 0 {
                 return Ok(End::Compacted { oldest: part.oldest });
             }
             let (found, changes) = match part.changes.first().and_then(epoch) {
-                Some(found) if found.shard != self.shard => return Ok(End::Foreign(found.shard)),
-                Some(found) => (found, None),
+                // A loading node before 0.5.0 accepts a watch of shard 0, whatever its own is.
+                Some((found, _)) if found.shard != self.shard && !has_begun => return Ok(End::OtherShard),
+                Some((found, cluster)) => {
+                    progress.cluster = progress.cluster.or(cluster);
+                    if found.shard != self.shard || (cluster.is_some() && cluster != progress.cluster) {
+                        return Ok(End::OtherLog);
+                    }
+                    (found, None)
+                }
                 None => match part.changes.into_iter().map(change).collect::<Option<Vec<Change>>>() {
                     // Nodes before 0.3.0 have no shards, and report no epoch.
                     Some(changes) if progress.epoch.is_none() => (SlotEpoch::of(0, None), Some(changes)),
@@ -165,8 +190,10 @@ impl Stream {
             self.request.from = part.from;
             self.request.skip = part.skip;
             self.after_move = None;
+            has_begun = true;
             if progress.epoch < Some(found.index) {
-                *progress = Progress { epoch: Some(found.index), has_news: true };
+                progress.epoch = Some(found.index);
+                progress.has_news = true;
                 let (answer, answered) = oneshot::channel();
                 if !self.send(News::SlotEpoch(found, answer)) || answered.recv().is_err() {
                     return Ok(End::Enough);

@@ -105,6 +105,11 @@ impl Clerk {
                     }
                     resumption = if is_whole { next } else { 0 };
                 }
+                (_, News::OtherLog) => {
+                    let reason = "its cluster was recovered or replaced, or has become a shard of another one. \
+                                  Read the keys again";
+                    return Err(WatchError::Lost { reason: reason.to_owned(), next: 0 });
+                }
                 (_, News::Failed(WatchError::Lost { reason, .. })) => {
                     return Err(WatchError::Lost { reason, next: resumption });
                 }
@@ -133,7 +138,7 @@ impl Clerk {
                 match streams.next().1 {
                     News::SlotEpoch(epoch, answer) => streams.waiting.push((epoch, answer)),
                     News::Failed(error) => return Err(error),
-                    News::Changes(..) => unreachable!("a stream waits at its first holding"),
+                    News::Changes(..) | News::OtherLog => unreachable!("a stream waits at its first holding"),
                 }
             }
             if let Some(mut coverage) = Coverage::begin(&watched, streams.waiting.iter().map(|(it, _)| it)) {

@@ -13,12 +13,12 @@ pub enum WatchError {
         /// The oldest one that a node still has.
         oldest: u64,
     },
-    /// No node has answered for the time of an operation.
+    /// No node has answered for the time of an operation, or the nodes have another log now.
     #[error("no node continues the watch: {reason}{}", continuation(.next))]
     Lost {
         /// The error of the last attempt.
         reason: String,
-        /// Where to continue; 0 if the watch has not begun.
+        /// Where to continue; 0 if the watch has not begun, or if no revision continues it.
         next: u64,
     },
     /// The clerk has not logged in, or its user may not read the keys. Or the shard of the first

@@ -6,6 +6,7 @@ pub mod programs;
 pub mod requests;
 pub mod shards;
 
+use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
 use fiber_rpc::intercept::{ClientInterceptor, Intercepted};
@@ -99,15 +100,15 @@ const CHANGED: i32 = 3;
 /// only change of a part.
 const SLOT_EPOCH: i32 = 4;
 
-impl From<&SlotEpoch> for KeyChange {
-    fn from(epoch: &SlotEpoch) -> KeyChange {
-        KeyChange { kind: SLOT_EPOCH, value: slots::encode(epoch), ..KeyChange::default() }
-    }
+/// Writes an epoch, with the ID of the cluster whose log has it in place of a revision.
+pub fn epoch_change(epoch: &SlotEpoch, cluster: u64) -> KeyChange {
+    KeyChange { kind: SLOT_EPOCH, value: slots::encode(epoch), revision: cluster, ..KeyChange::default() }
 }
 
-/// Reads an epoch. `None` for a change.
-pub fn epoch(change: &KeyChange) -> Option<SlotEpoch> {
-    (change.kind == SLOT_EPOCH).then(|| slots::decode(&change.value).ok())?
+/// Reads an epoch and the cluster ID, which nodes before 0.5.0 do not send. `None` for a change.
+pub fn epoch(change: &KeyChange) -> Option<(SlotEpoch, Option<NonZeroU64>)> {
+    let epoch = (change.kind == SLOT_EPOCH).then(|| slots::decode(&change.value).ok())??;
+    Some((epoch, NonZeroU64::new(change.revision)))
 }
 
 impl From<Change> for KeyChange {

@@ -20,9 +20,10 @@ use kv_protocol::command::change::Scope;
 use kv_protocol::slots::{FIRST_SHARD, SHARD_BIT, ShardId, Slots};
 use kv_protocol::wire::proto::{KeyChange, WatchPart, WatchRequest};
 use kv_protocol::wire::shards::{AFTER_MOVE, SHARD};
-use kv_protocol::wire::{SIGN_OF_LIFE, tag};
+use kv_protocol::wire::{SIGN_OF_LIFE, epoch_change, tag};
 use kv_store::acl::clerks::Rights;
 use kv_store::keyspace::{Compacted, WatchCursor};
+use raft_core::replica::Replica;
 
 use super::kv::KvService;
 use super::{DEFAULT_DEADLINE, gate, proto};
@@ -50,15 +51,17 @@ impl KvService {
     /// it.
     fn first_cursor(&self, cx: &CallContext, request: &WatchRequest) -> Result<(WatchCursor, u64), Status> {
         let store = &self.group.store;
-        let own = store.routes().map(|routes| routes.own.shard);
-        let shard = own.unwrap_or(FIRST_SHARD);
+        let applied = || self.barrier.revision_now(time::now() + DEFAULT_DEADLINE).map_err(unavailable);
+        if !self.group.knows_shard() {
+            applied()?;
+        }
+        let shard = store.routes().map_or(FIRST_SHARD, |routes| routes.own.shard);
         let bits = u64::from(shard) << SHARD_BIT;
         if tag(cx, SHARD).is_some_and(|named: ShardId| named != shard)
             || (request.from != 0 && (request.from ^ bits) >> SHARD_BIT != 0)
         {
             return Err(other_shard(shard));
         }
-        let applied = || self.barrier.revision_now(time::now() + DEFAULT_DEADLINE).map_err(unavailable);
         let cursor = match (request.from, tag(cx, AFTER_MOVE)) {
             (0, None) => WatchCursor::at(applied()? + 1),
             (0, Some(number)) => {
@@ -68,7 +71,7 @@ impl KvService {
             }
             (revision, _) => {
                 // The epochs up to there must be known.
-                if own.is_some() && revision ^ bits > store.view().published() + 1 {
+                if revision ^ bits > store.view().published() + 1 {
                     applied()?;
                 }
                 WatchCursor {
@@ -124,12 +127,14 @@ impl proto::KvWatch for KvService {
             };
             match epoch {
                 Some(epoch) if epoch.index <= cursor.revision => {
-                    // Until a node has loaded its state, it counts as a part of the first shard.
+                    // The cluster has become a shard while the watch began. If it does so later,
+                    // the client gets the epoch: after an error it would continue at shard 0.
                     if last_epoch.is_none() && u64::from(epoch.shard) << SHARD_BIT != shard_bits {
                         return Err(other_shard(epoch.shard));
                     }
                     if cx.metadata().get(SHARD).is_some() {
-                        parts.send(&part(vec![KeyChange::from(&*epoch)], cursor))?;
+                        let cluster = self.group.replica.get().map_or(0, Replica::cluster);
+                        parts.send(&part(vec![epoch_change(&epoch, cluster)], cursor))?;
                     } else if !Slots::of_scope(&scope).without(&epoch.slots).is_empty() {
                         let reason = "the cluster is sharded, and other shards have keys of this watch: use a \
                                       client of 0.3.0 or later";
