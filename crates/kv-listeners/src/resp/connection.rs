@@ -1,7 +1,7 @@
 //! One client: read, decode, execute as one batch, send.
 //!
-//! This file has the loop. `read` takes input, `permit` checks what a client may do, `execute`
-//! turns the requests of a read into replies, and `send` brings these to the client.
+//! This file has the loop. `read` takes input, `permit` checks what a client may do, `planner`
+//! and `execute` turn the requests of a read into replies, and `send` brings these to the client.
 //!
 //! The fiber does one thing at a time. Only when the client does not take its replies, a
 //! [`Backlog`] sends them and reads on meanwhile.
@@ -17,6 +17,7 @@ mod memory;
 
 mod moves;
 mod plan;
+mod planner;
 mod read;
 mod replicate;
 mod replies;
@@ -135,7 +136,7 @@ struct ClientConnection<'a> {
     short_read: Vec<u8>,
     spare: Option<Box<plan::Planned>>,
     /// The row of the last request, if that has gone to the node as a command of its own.
-    last_row: Option<execute::Row>,
+    last_row: Option<planner::Row>,
     /// When the request that is not complete began, and how many bytes of it have arrived.
     partial: Option<(Instant, usize)>,
     output: Output,
