@@ -63,7 +63,7 @@ impl ClientConnection<'_> {
             }
             planned.encoded += 1;
         }
-        sent
+        sent.inspect_err(|_| self.drop_replies())
     }
 
     /// Sends the replies if enough of them wait. Once `sent` is an error, it drops them instead.
@@ -75,8 +75,15 @@ impl ClientConnection<'_> {
         std::hint::cold_path();
         match sent {
             Ok(()) => *sent = self.send(),
-            Err(Disconnected) => self.output = Output::new(),
+            Err(Disconnected) => self.drop_replies(),
         }
+    }
+
+    /// Counts the errors among replies that nobody takes, and frees them.
+    #[cold]
+    fn drop_replies(&mut self) {
+        self.settle_errors();
+        self.output = Output::new();
     }
 
     /// Adds the answers to a series to the statistics, all at once.

@@ -229,12 +229,12 @@ fn executed_commands_are_counted_although_their_client_leaves_before_large_repli
             let mut client = node.connect();
             client.send("PING");
             time::sleep(Duration::from_millis(100));
-            client.send("INCR n\nGET page\nINCR n\nGET page\nMULTI\nINCR n\nEXEC");
+            client.send("INCR n\nGET page\nINCR n\nLLEN n\nGET page\nLLEN n\nMULTI\nINCR n\nEXEC");
         }
         time::sleep(Duration::from_secs(1));
 
         let timed = node.metric("kv_request_duration_seconds_count") - before;
-        let statistics = observer.call("INFO commandstats");
+        let statistics = observer.call("INFO commandstats errorstats");
         let calls = |name: &str| {
             let (_, rest) = statistics.text().split_once(&format!("cmdstat_{name}:calls=")).unwrap();
             rest.split(',').next().unwrap().parse::<usize>().unwrap()
@@ -242,6 +242,8 @@ fn executed_commands_are_counted_although_their_client_leaves_before_large_repli
         let increments = observer.call("GET n").number();
         assert!(increments > CLIENTS, "no command after a large reply was executed");
         assert_eq!(calls("incr"), increments);
-        assert_eq!(timed as usize, increments + calls("get"));
+        assert_eq!(timed as usize, increments + calls("get") + calls("llen"));
+        let errors = format!("errorstat_WRONGTYPE:count={}\r", calls("llen"));
+        assert!(statistics.text().contains(&errors), "{statistics:?}");
     });
 }
