@@ -243,8 +243,8 @@ pub trait Cluster: Send + Sync {
     /// The reason, for people.
     fn move_leadership(&self, to: u64, deadline: Instant) -> Result<(), String>;
 
-    /// Whether another member has a slot map that this node has yet to load. Only a node that has
-    /// not caught up since its start waits for the answer.
+    /// Whether another member reports a shard that this node has yet to learn of. Only a node that
+    /// has not caught up since its start waits for the answer.
     fn lacks_slot_map(&self) -> bool;
 
     /// What a shard has just said about itself. It may wait for that, unless the shard is down.

@@ -11,7 +11,7 @@ use kv_config::Config;
 use kv_process::background::Job;
 use kv_process::runtime::{at_once, spawn_for};
 use kv_protocol::command::NodeStatus;
-use kv_protocol::slots::{FIRST_SHARD, Map, Ownership, ReplicaSet, Routes, ShardId};
+use kv_protocol::slots::{FIRST_SHARD, Map, Ownership, ReplicaSet, Routes, Shard, ShardId};
 use kv_protocol::wire::shards::{self, Description};
 use raft_core::core::NodeId;
 use raft_core::replica::Replica;
@@ -35,8 +35,10 @@ const POLL_PERIOD: Duration = Duration::from_secs(1);
 /// How long the result of a poll is cached.
 const AGE: Duration = Duration::from_millis(200);
 
-/// How long a loading node waits to hear whether its cluster has shards.
-const MAP_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a loading node waits for the slot map of its leader. Without a leader it asks all
+/// members, of which some are likely to be down.
+const LEADER_MAP_TIMEOUT: Duration = Duration::from_millis(500);
+const MEMBER_MAP_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Describes the shards: their members, leaders and sizes.
 pub struct Topology {
@@ -117,17 +119,20 @@ impl Topology {
 
     /// See `Cluster::lacks_slot_map`.
     pub fn lacks_slot_map(&self) -> bool {
-        if self.group.knows_shard() {
+        if self.group.has_caught_up_once() {
             return false;
         }
         let is_other = |id: &NodeId| *id != self.group.id();
-        let asked = match self.members.known_leader().filter(is_other) {
-            Some(leader) => vec![leader],
-            None => self.members.members_now().iter().map(|it| NodeId(it.id)).filter(is_other).collect(),
+        let members = || self.members.members_now().into_iter().map(|it| NodeId(it.id));
+        let (asked, timeout) = match self.members.known_leader().filter(is_other) {
+            Some(leader) => (vec![leader], LEADER_MAP_TIMEOUT),
+            None => (members().filter(is_other).collect(), MEMBER_MAP_TIMEOUT),
         };
-        let deadline = self.group.call_deadline(MAP_TIMEOUT);
+        let deadline = self.group.call_deadline(timeout);
         let map_of = |id| shards::map(self.peers.channel_to(&self.members.target(id)?), deadline).ok()?;
-        at_once(asked, map_of).iter().any(Option::is_some)
+        let maps = at_once(asked, map_of);
+        let own = self.group.store.routes();
+        maps.iter().flatten().any(|map| own.as_ref().is_none_or(|own| lacks_shard(&own.map, map)))
     }
 
     /// See `Cluster::replica_set`.
@@ -251,4 +256,13 @@ impl Topology {
             self.group.stop.tick(REPORT_PERIOD);
         }
     }
+}
+
+/// Whether a client with the map `own` would pass over a shard of `other`. Redirections correct
+/// all other differences.
+fn lacks_shard(own: &Map, other: &Map) -> bool {
+    let is_hidden = |(id, shard): (&ShardId, &Shard)| {
+        own.shards.get(id).is_none_or(|known| known.slots.is_empty() && !shard.slots.is_empty())
+    };
+    own.rank() < other.rank() && other.shards.iter().any(is_hidden)
 }
