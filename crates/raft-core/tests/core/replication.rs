@@ -204,6 +204,21 @@ fn with_a_shorter_log(entries: usize, restored: Restored) -> Cluster {
 }
 
 #[test]
+fn a_follower_whose_first_append_is_late_has_not_caught_up_with_a_part_of_the_log() {
+    let mut node = Node::fresh(3);
+    for _ in 0..50 {
+        node.answer(2, 1, heartbeat(0, 0));
+        node.tick(1);
+    }
+    for (prev, is_last) in [(at(0, 0), false), (at(1, 1), true)] {
+        node.answer(2, 1, append(prev, vec![entry(1, prev.index + 1)], 2));
+        node.persist();
+        node.apply();
+        assert_eq!(node.core.is_caught_up(), is_last);
+    }
+}
+
+#[test]
 fn a_follower_with_an_empty_disk_is_filled_without_any_write() {
     let mut cluster = with_a_shorter_log(10, Restored::default());
     assert!(!cluster.node(2).core.is_caught_up());
