@@ -217,12 +217,17 @@ impl Shards {
         record(&self.call(shard, command("shardstep", [slots::encode(step)]), self.deadline())?)
     }
 
+    /// Reads the map at the leader of shard 0.
+    pub(super) fn original_map(&self, deadline: Instant) -> Result<Map, String> {
+        record(&self.call(FIRST_SHARD, command("shardmap", []), deadline)?)
+    }
+
     /// Changes the map in shard 0, and returns it. `change` is called again if another change has
     /// come between, or if its own has an unknown outcome.
     pub fn change_map(&self, mut change: impl FnMut(&mut Map) -> Result<(), String>) -> Result<Map, String> {
         let deadline = self.deadline();
         loop {
-            let former: Map = record(&self.call(FIRST_SHARD, command("shardmap", []), deadline)?)?;
+            let former = self.original_map(deadline)?;
             let mut map = former.clone();
             change(&mut map)?;
             if map == former {

@@ -81,7 +81,9 @@ impl Shards {
             })?;
             self.copy_shared(shard, options.deadline)
         };
-        let others = self.ids(false).into_iter().filter(|shard| *shard != FIRST_SHARD);
+        // The own map may lack a shard, above all while this node replays its log.
+        let map = self.original_map(options.deadline).map_err(in_part)?;
+        let others = map.shards.into_keys().filter(|shard| *shard != FIRST_SHARD);
         at_once(others, copy).into_iter().collect::<Result<(), _>>().map_err(in_part)?;
         Ok(reply)
     }

@@ -35,9 +35,11 @@ const POLL_PERIOD: Duration = Duration::from_secs(1);
 /// How long the result of a poll is cached.
 const AGE: Duration = Duration::from_millis(200);
 
-/// How long a loading node waits for the slot map of its leader. Without a leader it asks all
-/// members, of which some are likely to be down.
+/// How long a loading node waits for the slot map of its leader.
 const LEADER_MAP_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How long a loading node without a leader waits for the slot maps of all members. Some of them
+/// are likely to be down.
 const MEMBER_MAP_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Describes the shards: their members, leaders and sizes.

@@ -58,8 +58,9 @@ impl KvShards for ShardsService {
     }
 
     fn list(&self, _: &CallContext, _: ShardsRequest) -> Result<ShardsResponse, Status> {
-        if self.group.store.routes().is_none() && !self.group.is_caught_up() {
-            let message = "the node has not caught up, so it cannot tell whether there are shards";
+        let may_be_shard = self.group.store.routes().is_none() && !self.group.is_caught_up();
+        if may_be_shard || self.topology.lacks_slot_map() {
+            let message = "the node has not caught up, so it cannot tell which shards there are";
             return Err(Status::not_executed(Code::Unavailable, message));
         }
         answer(&self.resharder.report_shards(true))
