@@ -126,9 +126,13 @@ impl<'a> Master<'a> {
             true => Ok(()),
             false => Err("ERR the file has no length in advance: send REPLCONF capa eof first".to_owned()),
         };
+        let current_state = || {
+            let state = cluster.state_now(deadline);
+            state.map_err(|error| unavailable(format!("the node has no current state to copy: {error}")))
+        };
         if self.handshake.is_rdb_only {
             needs_mark()?;
-            let pin = cluster.state_now(deadline).map_err(unavailable)?;
+            let pin = current_state()?;
             self.check_slots(&pin)?;
             return Ok(Start { pin, listener: None, greeting, needs_copy: true });
         } else if !is_psync {
@@ -149,7 +153,10 @@ impl<'a> Master<'a> {
             return Ok(Start { pin, listener: Some(listener), greeting, needs_copy: false });
         }
         needs_mark()?;
-        let pin = await_state(&listener, deadline, |pin| pin.source().is_none())?;
+        // The replica drops its keys for this copy, so a node that is behind must not send its own.
+        let current = current_state()?.revision();
+        let pin =
+            await_state(&listener, deadline, |pin| pin.revision() >= current && pin.source().is_none())?;
         self.check_slots(&pin)?;
         Ok(Start { pin, listener: Some(listener), greeting, needs_copy: true })
     }

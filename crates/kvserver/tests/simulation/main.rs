@@ -41,6 +41,7 @@ mod mishaps;
 mod pace;
 mod progress;
 mod redis_crate;
+mod redis_replica;
 mod run;
 mod scenario;
 mod seeds;

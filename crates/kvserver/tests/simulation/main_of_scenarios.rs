@@ -21,6 +21,7 @@ mod machine;
 mod mishaps;
 #[allow(dead_code, reason = "two test programs share it")]
 mod pace;
+mod redis_replica;
 mod scenario;
 mod scenarios;
 #[allow(dead_code, reason = "two test programs share it")]

@@ -9,7 +9,6 @@ use super::scenario;
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout};
 use crate::machine::Machine;
-use crate::pace::Size;
 use crate::simulate::{SETTLE_TIME, within};
 
 const FSYNC_TIME: Duration = Duration::from_millis(500);
@@ -87,27 +86,5 @@ fn client_kill_does_not_pass_over_the_other_shards() {
         finish_load(&loader);
         cluster.await_health();
         assert_eq!(client.call("CLIENT KILL TYPE pubsub"), Value::Integer(1));
-    });
-}
-
-#[test]
-fn a_node_that_replays_shows_no_map_from_before_a_shard_got_slots() {
-    let size = Size { per_byte: Duration::ZERO, per_entry: FSYNC_TIME / 50, longest: 20 * FSYNC_TIME };
-    scenario(Layout { size, ..two_shards() }, |cluster| {
-        let mut client = cluster.leader(0).connect();
-        (0..500).for_each(|_| drop(client.call("INCR n")));
-        within(SETTLE_TIME, || cluster.move_slot("key", 1));
-        cluster.await_moves();
-        let loader = empty_follower(cluster, 0);
-        loader.repair_disk();
-        let mut client = loader.connect();
-        let mut ranges = Vec::new();
-        within(cluster.settle_time(), || {
-            let readiness = loader.readiness();
-            ranges.push(client.call("CLUSTER SLOTS").items().len());
-            readiness
-        });
-        ranges.dedup();
-        assert_eq!(ranges, [0, 3]);
     });
 }

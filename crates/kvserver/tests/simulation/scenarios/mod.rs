@@ -18,6 +18,7 @@ mod moves;
 mod owners;
 mod ports;
 mod power;
+mod replaying;
 mod restores;
 mod scale;
 mod scripts;

@@ -1,37 +1,33 @@
 //! The store as the replica of a master, and as the master of a replica.
 
-use std::io::{self, Write as _};
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use fiber_runtime::net::TcpStream;
-use fiber_runtime::time;
 use kv_protocol::source::{Link, Source, Step};
 use kv_store::replication::Commands;
-use kv_store::replication::stream::take_unit;
 
 use super::session::{Outcome, Session, ask_healthy};
 use crate::client::Value;
 use crate::draw::{below, pause, pick};
-use crate::machine::{Machine, RESP_PORT};
+use crate::redis_replica::{SILENCE, replicate};
 use crate::run::Run;
 use crate::simulate::{SETTLE_TIME, concurrently, within};
 
 const COPY: u64 = 7;
 const ID: &str = "master";
 
-/// The length of a silence after which a replica reconnects.
-const SILENCE: Duration = Duration::from_secs(3);
-
-/// A replica of any node gets whole transactions, in order, and at last the newest state.
+/// A replica of any node gets a copy with all acknowledged writes, then whole transactions in
+/// order, and at last the newest state.
 pub(crate) fn serve_replica(run: &Run) {
+    let acknowledged = AtomicU64::new(0);
+    let count = || acknowledged.load(Ordering::Relaxed);
     concurrently(2, |part| {
         let mut session = Session::new(run);
         while run.is_on() {
-            match part {
-                0 => drop(session.ask("MULTI\nINCR lasting\nINCR expiring\nEXEC")),
-                _ => drop(replicate(&pick(&run.cluster.machines()), "? -1", |_| run.is_on())),
+            if part > 0 {
+                drop(replicate(&pick(&run.cluster.machines()), "? -1", count(), |_| run.is_on()));
+            } else if let Outcome::Done(both) = session.ask("MULTI\nINCR lasting\nINCR expiring\nEXEC") {
+                acknowledged.store(both.items()[0].number() as u64, Ordering::Relaxed);
             }
             pause(1..300);
         }
@@ -42,7 +38,7 @@ pub(crate) fn serve_replica(run: &Run) {
         }
         !commands.contains(&"SET replicated".to_owned())
     };
-    replicate(&pick(&run.cluster.members(0)), "? -1", goes_on).unwrap();
+    replicate(&pick(&run.cluster.members(0)), "? -1", count(), goes_on).unwrap();
 }
 
 /// Each command of the master is applied once, no key expires meanwhile, and the store takes over
@@ -57,10 +53,10 @@ pub(crate) fn follow_master(run: &Run) {
     let count = Value::Text((offset / unit.len() as u64).to_string());
     assert!(offset > 0 && ask_healthy(run, "MGET lasting expiring").items() == [count.clone(), count]);
     let node = pick(&run.cluster.members(0));
-    let refusal = replicate(&node, &format!("{ID} {offset}"), |_| false).unwrap_err();
+    let refusal = replicate(&node, &format!("{ID} {offset}"), 0, |_| false).unwrap_err();
     assert!(refusal.to_string().starts_with("-NOMASTERLINK"), "a master that lacks a byte gets {refusal}");
     let goes_on = |commands: &[String]| !commands.contains(&"UNLINK expiring".to_owned());
-    replicate(&node, &format!("{ID} {}", offset + 1), goes_on).unwrap();
+    replicate(&node, &format!("{ID} {}", offset + 1), 0, goes_on).unwrap();
     assert_eq!(ask_healthy(run, "DEL lasting expiring").number(), 1);
 }
 
@@ -105,57 +101,4 @@ fn read(run: &Run) {
         session.close();
         pause(1..400);
     }
-}
-
-/// Is a replica while `goes_on`, and returns its commands without their values.
-fn replicate(
-    node: &Arc<Machine>,
-    position: &str,
-    goes_on: impl Fn(&[String]) -> bool,
-) -> io::Result<Vec<String>> {
-    let mut stream = TcpStream::connect_until((node.host.ip(), RESP_PORT), Some(time::now() + SILENCE))?;
-    write!(stream, "REPLCONF capa eof\r\nPSYNC {position}\r\n")?;
-    let receive = |input: &mut Vec<u8>, timeout| {
-        stream.set_read_deadline(Some(time::now() + timeout));
-        if stream.read_append(input, 16 << 10)? == 0 { Err(io::Error::other("closed")) } else { Ok(()) }
-    };
-    let mut input = Vec::new();
-    let mut until = |end: &[u8]| loop {
-        match input.windows(end.len()).position(|part| part == end) {
-            Some(at) => break io::Result::Ok(Vec::from_iter(input.drain(..at + end.len()))),
-            None => receive(&mut input, 3 * SILENCE)?,
-        }
-    };
-    until(b"\r\n")?;
-    let greeting = String::from_utf8(until(b"\r\n")?).unwrap();
-    if greeting.starts_with("+FULLRESYNC") {
-        let line = until(b"\r\n")?;
-        until(&line[b"$EOF:".len()..line.len() - 2])?;
-        (&stream).write_all(b"*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$1\r\n0\r\n")?;
-    } else if !greeting.starts_with("+CONTINUE") {
-        return Err(io::Error::other(greeting));
-    }
-    let mut commands = Vec::new();
-    let mut newest = 0;
-    while goes_on(&commands) {
-        let mut rest = &input[..];
-        while let Some(round) = take_unit(&mut rest).unwrap() {
-            let sets = round
-                .iter()
-                .filter(|words| words[0] == b"SET" && [&b"lasting"[..], b"expiring"].contains(&words[1]));
-            let counts =
-                Vec::from_iter(sets.map(|words| str::from_utf8(words[2]).unwrap().parse::<u64>().unwrap()));
-            match counts[..] {
-                [] => {}
-                [one, other] if one == other && one > newest => newest = one,
-                _ => panic!("after {newest}, a round of {node} sets {counts:?}"),
-            }
-            let shown =
-                |words: &Vec<&[u8]>| words[..words.len().min(2)].join(&b' ').escape_ascii().to_string();
-            commands.extend(round.iter().map(shown));
-        }
-        input.drain(..input.len() - rest.len());
-        receive(&mut input, SILENCE)?;
-    }
-    Ok(commands)
 }
