@@ -16,7 +16,7 @@ use crate::cluster::Cluster;
 use crate::draw::{below, millis, one_in, pause, pick};
 use crate::machine::Machine;
 use crate::run::{Run, TAGS};
-use crate::simulate::concurrently;
+use crate::simulate::{concurrently, within};
 use crate::{invariants, trace, traffic};
 
 /// No fault begins later than this after the first.
@@ -325,6 +325,18 @@ fn demote(cluster: &Cluster, machine: &Machine) {
     cluster.change_member(MemberChange::Demote, machine);
     last();
     cluster.change_member(MemberChange::Promote, machine);
+    // The leader lists the voter as soon as it appends the entry. Until a majority has that entry,
+    // the cluster may not survive the loss of the leader.
+    let clerk = cluster.clerk(machine.shard);
+    let knows_voter = |member: &Machine| {
+        let listed = clerk.members_at(member.rpc_address()).unwrap_or_default();
+        listed.iter().any(|it| it.id == machine.id && it.votes)
+    };
+    let members = cluster.members(machine.shard);
+    within(cluster.settle_time(), || {
+        let count = members.iter().filter(|member| knows_voter(member)).count();
+        (count > members.len() / 2).then_some(()).ok_or(format!("{count} members know that {machine} votes"))
+    });
 }
 
 /// The removed node runs until the end, and clients keep using it.
