@@ -74,6 +74,8 @@ enum Scope {
     Replica {
         charge: Charge,
         most_bytes: usize,
+        /// Whether it has taken a state. That state has all earlier changes, so they are not kept.
+        has_state: bool,
     },
 }
 
@@ -114,7 +116,8 @@ impl ChangeCapture {
     /// Listens for a replica, whose changes may take a share of the budget. `None` if there are
     /// [`MAX_REPLICAS`].
     pub fn open_for_replica(&self, budget: &Arc<Budget>) -> Option<Listener<'_>> {
-        let scope = Scope::Replica { charge: budget.charge(Part::History), most_bytes: budget.share() };
+        let charge = budget.charge(Part::History);
+        let scope = Scope::Replica { charge, most_bytes: budget.share(), has_state: false };
         self.listen(scope, |all| all.iter().filter(|open| open.slots().is_none()).count() < MAX_REPLICAS)
     }
 
@@ -214,7 +217,8 @@ impl Open {
                 let own = captured.effects.iter().filter(|effect| effect.key().is_some_and(is_moved));
                 own.for_each(|effect| changed.add(effect, MAX_EDIT_BYTES));
             }
-            Scope::Replica { charge, most_bytes } => {
+            Scope::Replica { has_state: false, .. } => {}
+            Scope::Replica { charge, most_bytes, has_state: true } => {
                 captured
                     .effects
                     .iter()
@@ -334,8 +338,9 @@ impl Listener<'_> {
         self.capture.listeners.lock(|all| {
             let open = all.iter_mut().find(|open| open.id == self.id).expect("only its listener removes it");
             open.fault.map_or(Ok(()), Err)?;
-            if let Scope::Replica { charge, .. } = &mut open.scope {
+            if let Scope::Replica { charge, has_state, .. } = &mut open.scope {
                 charge.set(0);
+                *has_state |= open.pin.is_some();
             }
             Ok(open.pin.as_ref().map(|pin| (pin.again(), std::mem::take(&mut open.changed))))
         })

@@ -29,7 +29,7 @@ fn fill_log(cluster: &Cluster) {
     (0..ENTRIES).for_each(|_| drop(client.call(&request)));
 }
 
-/// Returns a follower of shard 0 that has applied a part of the entries of [`fill_log`].
+/// Returns a follower of shard 0 that has applied a part of [`ENTRIES`] large entries.
 fn replaying_follower(cluster: &Cluster) -> Arc<Machine> {
     let machine = empty_follower(cluster, 0);
     machine.repair_disk();
@@ -71,6 +71,20 @@ fn a_replica_gets_every_acknowledged_write() {
     scenario(slow_apply(), |cluster| {
         fill_log(cluster);
         assert_eq!(copy_from(cluster, &replaying_follower(cluster)), Ok(()));
+    });
+}
+
+#[test]
+fn the_backlog_of_the_node_does_not_count_against_the_memory_of_a_replica() {
+    let settings = "memory_budget=8MiB request_timeout_ms=8000".to_owned();
+    scenario(Layout { settings, ..slow_apply() }, |cluster| {
+        let mut client = cluster.leader(0).connect();
+        for number in 0..ENTRIES {
+            assert_eq!(client.call(&format!("SET {number:010000} x")).text(), "OK");
+        }
+        let mut replica = replaying_follower(cluster).connect();
+        let greeting = replica.call("REPLCONF capa eof\nPSYNC ? -1");
+        assert!(greeting.text().starts_with("FULLRESYNC"), "{greeting:?}");
     });
 }
 
