@@ -46,11 +46,14 @@ pub fn obsolete(shard: &Shard, own: Timeline, oldest_ms: u64, now_ms: u64) -> Ve
         let is_needed = |range: &&Range| range.until_ms >= oldest_ms || std::ptr::eq(*range, newest);
         let ranges = shard.ranges.iter().filter(|range| range.timeline() == timeline);
         if let Some(range) = ranges.filter(is_needed).min_by_key(|range| range.last) {
-            let kept = base_at(range, oldest_ms, now_ms);
+            let first = base_at(range, oldest_ms, now_ms);
             let is_old = |it: &&Stored| match it.name.kind {
-                Kind::Base => (it.name.last, it.name.time_ms) < (kept.name.last, kept.name.time_ms),
-                _ => it.name.last < kept.name.last,
+                Kind::Base => (it.name.last, it.name.time_ms) < (first.name.last, first.name.time_ms),
+                _ => it.name.last < first.name.last,
             };
+            // Nothing before a range makes up for its damaged base, so any whole base will do. The
+            // newest is the only one that the writer replaces.
+            let kept = if first == range.bases[0] { *newest_base } else { first };
             all.push(Obsolete { kept, objects: objects.iter().filter(is_old).copied().collect() });
         } else if timeline != own
             && timeline.began_ms < newest.timeline().began_ms

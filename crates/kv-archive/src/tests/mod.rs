@@ -55,11 +55,16 @@ impl Archive {
     }
 
     /// Writes log objects, each with its time in seconds and its [`entries`], and a base with the
-    /// first one.
+    /// first one. An object that begins with `start` begins a term.
     fn write(&self, timeline: Timeline, objects: &[(u64, &str)]) -> &Archive {
         let mut builder = LogBuilder::new(0, Link::default());
+        let mut term = 1;
         for (position, (seconds, words)) in objects.iter().enumerate() {
-            entries(builder.last() + 1, words).iter().for_each(|entry| builder.push(entry));
+            term += u64::from(words.starts_with("start"));
+            for mut entry in entries(builder.last() + 1, words) {
+                entry.id.term = term;
+                builder.push(&entry);
+            }
             let (name, object) = builder.finish(timeline, seconds * 1000, false);
             self.bucket.put(&name.to_string(), &object).unwrap();
             if position == 0 {
@@ -140,6 +145,12 @@ fn retention_keeps_what_the_oldest_moment_needs_and_the_last_base() {
     for oldest_ms in [40, 99] {
         assert_eq!(pruned(&shard, 2, oldest_ms), [(new[3], old.to_vec()), (new[3], new[..2].to_vec())]);
     }
+}
+
+#[test]
+fn the_objects_before_a_gap_go_if_the_newest_base_is_whole() {
+    let names = [base(1, 1, 10), log(1, 2, 4, 20), base(1, 9, 30), log(1, 6, 12, 40), base(1, 9, 50)];
+    assert_eq!(pruned(&shard(&names), 1, 5), [(names[4], names[..2].to_vec())]);
 }
 
 #[test]
