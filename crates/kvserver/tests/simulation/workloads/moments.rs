@@ -2,6 +2,7 @@
 //! restored from the archive, and each must have exactly the writes up to its time.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
@@ -27,6 +28,10 @@ type Writes = Vec<(u64, usize, u64)>;
 /// The clock of the cluster is no further from the true date.
 const DRIFT_MS: u64 = 1000;
 
+/// What the manual promises: a shard with writes reads this many old objects in this time.
+const AUDITED_OBJECTS: usize = 64;
+const AUDIT_PERIOD: Duration = Duration::from_secs(30);
+
 pub(crate) fn run(run: &Run) {
     let acknowledged = TAGS.map(|_| Spin::<Writes>::default());
     concurrently(TAGS.len(), |index| {
@@ -39,7 +44,7 @@ pub(crate) fn run(run: &Run) {
     let times: Vec<u64> = acknowledged.iter().flatten().map(|(time_ms, ..)| *time_ms).collect();
     let is_harmed = trace::count("fault lost-object") > 0;
     if is_harmed {
-        time::sleep(AUDIT_TIME);
+        await_audits(run);
     }
     // A gap that the last faults have begun ends only with the next base.
     await_moment(&run.cluster, date_ms());
@@ -77,6 +82,18 @@ pub(crate) fn run(run: &Run) {
                 );
             }
         }
+    }
+}
+
+/// Keeps all shards busy until each has read its log. An idle one would take hours for a long log.
+fn await_audits(run: &Run) {
+    let objects = run.cluster.archive().objects();
+    let shards = objects.chunk_by(|one, next| one.split('/').take(2).eq(next.split('/').take(2)));
+    let longest = shards.map(<[_]>::len).max().unwrap_or(0);
+    for left in (0..=longest / AUDITED_OBJECTS).rev() {
+        // A change of a user is an entry in each shard, also in one without slots.
+        ask_healthy(run, &format!("ACL SETUSER auditor ~{left}"));
+        time::sleep(if left == 0 { AUDIT_TIME } else { AUDIT_PERIOD });
     }
 }
 
