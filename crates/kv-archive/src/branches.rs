@@ -7,18 +7,57 @@
 //! ```
 //!
 //! Two members of one cluster may overlap in the same ways, but their entries are equal.
+//!
+//! Two copies that upload as many entries in the same millisecond use one name, so one object
+//! replaces the other. That leaves no overlap, and only the [`Seams`] show it.
 
+use std::collections::BTreeMap;
 use std::io;
 
-use raft_core::core::Index;
+use raft_core::core::{Index, Term};
 
 use crate::bucket::Bucket;
 use crate::catalog::{Shard, Stored};
 use crate::format::{Kind, Link, Name, Timeline};
-use crate::objects::{Fetched, fetch, if_whole, members, read_log};
+use crate::objects::{Fetched, check_with, fetch, if_whole, members, read_log};
 
 /// Two writers of one history date the same entry no further apart than this.
 const DISAGREEMENT_MS: u64 = 5000;
+
+/// The most objects before an overlap in which a fork is sought.
+const MAX_HIDDEN: usize = 16;
+
+/// The links with which some objects of a timeline begin and end.
+pub struct Seams {
+    starts: BTreeMap<Index, Link>,
+    ends: Vec<(Index, Link)>,
+}
+
+impl Seams {
+    /// Begins with the link from which the writer goes on.
+    pub fn leading_to(last: Index, link: Link) -> Seams {
+        Seams { starts: BTreeMap::from([(last, link)]), ends: Vec::new() }
+    }
+
+    /// Verifies an object, and notes its links.
+    ///
+    /// # Errors
+    /// Those of [`check`](crate::objects::check).
+    pub fn check(&mut self, bucket: &Bucket, object: &Stored) -> io::Result<()> {
+        check_with(bucket, object, &mut |name, log| {
+            let link = |index| log.link_at(index).expect("a log object has the entries of its name");
+            self.starts.entry(name.after()).or_insert(link(name.after()));
+            self.ends.push((name.last, link(name.last)));
+        })
+    }
+
+    /// Returns the last entries of the objects that another history continues.
+    pub fn disputed(mut self) -> Vec<(Index, Link)> {
+        self.starts.retain(|_, link| *link != Link::default());
+        self.ends.retain(|(index, end)| self.starts.get(index).is_some_and(|start| !start.matches(*end)));
+        self.ends
+    }
+}
 
 /// Returns the pairs of timelines that one Raft group has written at the same time, with different
 /// entries.
@@ -62,9 +101,9 @@ pub(crate) fn differ(bucket: &Bucket, shard: &Shard, pair: [Timeline; 2]) -> io:
     Ok(links.is_some_and(|(one, other)| !one.matches(other)))
 }
 
-/// Returns the last entry before the first two objects of a timeline that have different entries
-/// at one index. The objects are in the order of their first entries. It reads only those that
-/// overlap an earlier one, and for which `is_new` returns true.
+/// If two objects of a timeline have different entries at one index, returns an entry up to which
+/// the timeline has one history. The objects are in the order of their first entries. It compares
+/// only those that overlap an earlier one, and for which `is_new` returns true.
 ///
 /// # Errors
 /// The bucket fails.
@@ -84,12 +123,14 @@ pub fn fork(
             }
         } else if name.after() < furthest.last && is_new(name) {
             let logs = if_whole(read_log(bucket, &furthest))?.zip(if_whole(read_log(bucket, &name))?);
-            let mut common = name.after()..=name.last.min(furthest.last);
-            if logs.is_some_and(|(one, other)| {
-                common.any(|index| {
-                    one.link_at(index).zip(other.link_at(index)).is_some_and(|(a, b)| !a.matches(b))
-                })
-            }) {
+            let conflict = |index| {
+                let (one, other) = logs.as_ref()?;
+                one.link_at(index).zip(other.link_at(index)).filter(|(one, other)| !one.matches(*other))
+            };
+            if let Some((one, other)) = conflict(name.after()) {
+                return hidden_fork(bucket, objects, name.after(), one.term.max(other.term)).map(Some);
+            }
+            if (name.after()..=name.last.min(furthest.last)).any(|index| conflict(index).is_some()) {
                 return Ok(Some(furthest.after()));
             }
         }
@@ -98,6 +139,24 @@ pub fn fork(
         }
     }
     Ok(None)
+}
+
+/// Returns an entry before a fork whose first objects were replaced or lost: the histories already
+/// differ at `index`. A copy begins a term when it starts, so they agree before that `term`.
+fn hidden_fork(bucket: &Bucket, objects: &[Stored], index: Index, term: Term) -> io::Result<Index> {
+    let is_earlier = |it: &Stored| it.name.after() < index.min(it.name.last);
+    let listed = objects.iter().rev().copied().filter(is_earlier);
+    let earlier = listed.flat_map(|it| Vec::from_iter(members(bucket, it)).into_iter().rev());
+    let mut common = index.saturating_sub(1);
+    for object in earlier.filter(|it| it.as_ref().map_or(true, is_earlier)).take(MAX_HIDDEN) {
+        let object = object?;
+        common = object.name.after();
+        let link = if_whole(fetch(bucket, &object))?.and_then(|fetched| fetched.link_at(common));
+        if link.is_some_and(|link| link.term < term) {
+            break;
+        }
+    }
+    Ok(common)
 }
 
 /// Whether a pack and an object that overlaps it differ in their last common entry. `cached` keeps

@@ -121,15 +121,25 @@ pub(crate) fn remove_all(
 ///
 /// # Errors
 /// See [`is_damage`].
-pub fn check(bucket: &Bucket, object @ Stored { name, bytes }: &Stored) -> io::Result<()> {
-    match name.kind {
-        Kind::Base => read_base(name, *bytes, bucket.get(&name.to_string())?, |_| Ok(())).map(drop),
+pub fn check(bucket: &Bucket, object: &Stored) -> io::Result<()> {
+    check_with(bucket, object, &mut |_, _| {})
+}
+
+/// As [`check`], and shows each log object in it to `visit`.
+pub(crate) fn check_with(
+    bucket: &Bucket,
+    object @ Stored { name, bytes }: &Stored,
+    visit: &mut dyn FnMut(&Name, &Log),
+) -> io::Result<()> {
+    let fetched = match name.kind {
+        Kind::Base => return read_base(name, *bytes, bucket.get(&name.to_string())?, |_| Ok(())).map(drop),
         // A former writer may have packed it since it was listed.
         Kind::Log { after, .. } if !name.is_marker() => {
-            or_packed(bucket, name.timeline, after, fetch(bucket, object))?.verified().map(drop)
+            or_packed(bucket, name.timeline, after, fetch(bucket, object))?
         }
-        _ => fetch(bucket, object)?.verified().map(drop),
-    }
+        _ => fetch(bucket, object)?,
+    };
+    fetched.parts.iter().try_for_each(|(name, object)| Log::read(name, object).map(|log| visit(name, &log)))
 }
 
 pub(crate) fn missing(timeline: Timeline, index: Index) -> io::Error {

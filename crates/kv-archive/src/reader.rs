@@ -21,7 +21,7 @@ use crate::idle::silence_ms;
 use crate::listing::{Scope, list};
 use crate::locator::{Locator, Point};
 use crate::logs::Logs;
-use crate::objects::list_from;
+use crate::objects::{list_from, members};
 
 /// Entries that are applied between two publications, which free replaced values.
 const ENTRIES_PER_PUBLICATION: u64 = 1024;
@@ -278,7 +278,15 @@ fn find_copies(bucket: &Bucket, shard: &mut Shard) -> io::Result<()> {
             branches::fork(bucket, objects, |_| true)?.map(|index| (objects[0].name.timeline, index)),
         );
     }
-    forks.into_iter().for_each(|(timeline, index)| shard.end_at_fork(timeline, index));
+    for (timeline, index) in forks {
+        // A span would take the objects before the fork out of the range, too.
+        let has_it =
+            |it: &Stored| it.name.timeline == timeline && (it.name.after()..it.name.last).contains(&index);
+        for object in Vec::from_iter(shard.objects.extract_if(.., |it| has_it(it))) {
+            shard.objects.extend(members(bucket, object).collect::<io::Result<Vec<_>>>()?);
+        }
+        shard.end_at_fork(timeline, index);
+    }
     shard.rivals = branches::rivals(bucket, shard)?;
     Ok(())
 }

@@ -223,6 +223,23 @@ fn another_history_beside_a_pack_is_a_fork() {
 }
 
 #[test]
+fn a_fork_begins_before_the_objects_that_a_copy_has_replaced() {
+    for (common, replaced) in [(2, 1), (2, 3), (100, 1), (100, 5)] {
+        let archive = Archive::new();
+        let parted = 1000 + 2 * common;
+        for (key, end) in [("production", 2000), ("staging", 2001)] {
+            let mut objects = writes(1002, common);
+            objects.push((parted + 2, format!("start@{} {key}", parted + 1)));
+            objects.extend((2..=replaced).map(|n| (parted + 2 * n, key.to_owned())));
+            objects.push((end, key.to_owned()));
+            archive.write(timeline(1), &Vec::from_iter(objects.iter().map(|(time, it)| (*time, &**it))));
+        }
+        assert_eq!(archive.at(parted, &[]), Ok(common));
+        archive.assert_refuses(parted + 2, "have both continued timeline");
+    }
+}
+
+#[test]
 fn the_objects_that_are_read_ahead_are_bounded_by_number_and_size() {
     let mut archive = Archive::new();
     archive.bucket.concurrency = 4;

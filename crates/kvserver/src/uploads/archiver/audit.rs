@@ -13,14 +13,15 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
-use kv_archive::branches::fork;
+use kv_archive::branches::{Seams, fork};
 use kv_archive::bucket::Bucket;
 use kv_archive::catalog::Stored;
-use kv_archive::format::{Kind, Name, Timeline, is_damage};
-use kv_archive::objects::{check, list_from};
+use kv_archive::format::{Kind, Link, Name, Timeline, is_damage};
+use kv_archive::objects::list_from;
 use kv_process::sorting::SharedSort as _;
 use raft_core::core::Index;
 
+use super::position::Position;
 use super::survey::Chain;
 
 const PERIOD: Duration = Duration::from_secs(30);
@@ -53,8 +54,8 @@ pub(super) struct Audit {
     /// Where the list of older objects goes on, and where that of new ones does.
     old: Cursor,
     new: Cursor,
-    /// Counts the older objects that were read, so that all get their turn.
-    turn: usize,
+    /// The older object that was read last. A count would skip objects while the log grows.
+    turn: Option<Name>,
     base_read: Instant,
     last_entry: Instant,
     /// The objects that overlap another one, and were compared with it.
@@ -72,6 +73,9 @@ pub(super) enum Finding {
     Damaged(Name, io::Error),
     /// A copy of this node writes into its timeline.
     Forked,
+    /// Objects end with these entries, and the log goes on from others. A copy of this node may
+    /// have uploaded them under the same names.
+    Disputed(Vec<(Index, Link)>),
 }
 
 /// The log is whole up to `reached`, with an object that begins after the entry `after`.
@@ -88,14 +92,16 @@ impl Audit {
         let start = Cursor::start(&chain);
         match former.filter(|former| former.timeline() == chain.base.name.timeline) {
             Some(former) if former.chain.base == chain.base => Audit { chain, ..former },
-            Some(former) => Audit { chain, old: start, new: start, compared: BTreeSet::new(), ..former },
+            Some(former) => {
+                Audit { chain, old: start, new: start, turn: None, compared: BTreeSet::new(), ..former }
+            }
             None => Audit {
                 chain,
                 due: now + FIRST_PERIOD,
                 period: FIRST_PERIOD,
                 old: start,
                 new: start,
-                turn: 0,
+                turn: None,
                 base_read: now,
                 last_entry: now,
                 compared: BTreeSet::new(),
@@ -112,16 +118,16 @@ impl Audit {
         self.due <= time::now() || (self.is_idle() && end > self.new.reached)
     }
 
-    /// Does one check. The log must reach the entry `end`. Blocks the thread.
+    /// Does one check. The log must lead to `position`. Blocks the thread.
     ///
     /// # Errors
     /// The bucket fails.
-    pub(super) fn check(&mut self, bucket: &Bucket, end: Index) -> io::Result<Finding> {
-        if end > self.new.reached {
+    pub(super) fn check(&mut self, bucket: &Bucket, position: Position) -> io::Result<Finding> {
+        if position.name.last > self.new.reached {
             self.last_entry = time::now();
             self.period = self.period.min(PERIOD);
         }
-        let finding = self.examine(bucket, end);
+        let finding = self.examine(bucket, position);
         let is_calm = matches!(finding, Ok(Finding::Whole(_))) && self.chain.rivals.is_none();
         let is_idle = is_calm && time::now() >= self.last_entry + IDLE_TIME;
         self.period = if is_idle { IDLE_PERIOD } else { PERIOD.min(self.period * 2) };
@@ -130,7 +136,8 @@ impl Audit {
         finding
     }
 
-    fn examine(&mut self, bucket: &Bucket, end: Index) -> io::Result<Finding> {
+    fn examine(&mut self, bucket: &Bucket, position: Position) -> io::Result<Finding> {
+        let end = position.name.last;
         let base = self.chain.base;
         if bucket.list(&base.name.to_string())?.is_empty() {
             return Ok(Finding::Missing("the archive has lost its newest base"));
@@ -157,11 +164,20 @@ impl Audit {
         if has_hole(old_end, &old) || has_hole(new_end, &new) || (is_all && old_end.reached < end) {
             return Ok(Finding::Missing("the archive has lost a log object"));
         }
-        for object in self.choose(&unread, &old) {
-            match check(bucket, &object) {
+        let whole_log = (is_all && self.old.after == self.chain.first_after).then_some(old);
+        let mut chosen = first_of(unread.iter(), NEW_OBJECTS, NEW_BYTES);
+        chosen.extend(self.next_in_turn(bucket, whole_log)?);
+        chosen.extend(self.base_if_due());
+        let mut seams = Seams::leading_to(end, position.link);
+        for object in chosen {
+            match seams.check(bucket, &object) {
                 Err(error) if is_damage(&error) => return Ok(Finding::Damaged(object.name, error)),
                 result => result?,
             }
+        }
+        let disputed = seams.disputed();
+        if !disputed.is_empty() {
+            return Ok(Finding::Disputed(disputed));
         }
         self.old = if is_all { Cursor::start(&self.chain) } else { old_end };
         self.new = new_end;
@@ -182,25 +198,36 @@ impl Audit {
             it.name.timeline == self.timeline() && it.name.kind != Kind::Base && !it.name.is_marker()
         });
         // A pack is listed by its last entry.
-        objects.shared_sort_by_key(|it| it.name.after());
+        objects.shared_sort_by_key(|it| order(it.name));
         objects
     }
 
-    /// Returns the objects to read in this check.
-    fn choose(&mut self, unread: &[Stored], old: &[Stored]) -> Vec<Stored> {
-        let mut chosen = first_of(unread.iter(), NEW_OBJECTS, NEW_BYTES);
-        let old = Vec::from_iter(old.iter().filter(|it| it.name.last <= self.new.reached));
-        let (earlier, later) = old.split_at(self.turn % old.len().max(1));
+    /// Returns the older objects to read. Without a list of the whole log, it lists the next ones.
+    fn next_in_turn(&mut self, bucket: &Bucket, whole_log: Option<Vec<Stored>>) -> io::Result<Vec<Stored>> {
+        let is_whole = whole_log.is_some();
+        let after = self.turn.map_or(self.chain.first_after, |name| name.after());
+        let mut old = match whole_log {
+            Some(objects) => objects,
+            None => self.own_entries(list_from(bucket, self.timeline(), after, PAGE)?),
+        };
+        old.retain(|it| it.name.last <= self.new.reached);
+        let (earlier, later) =
+            old.split_at(old.partition_point(|it| Some(order(it.name)) <= self.turn.map(order)));
+        let earlier = if is_whole { earlier } else { &[] };
         let count = if self.is_idle() { IDLE_OBJECTS } else { OLD_OBJECTS };
-        let old = first_of(later.iter().chain(earlier).copied(), count, OLD_BYTES);
-        self.turn += old.len();
-        chosen.extend(old);
+        let chosen = first_of(later.iter().chain(earlier), count, OLD_BYTES);
+        let is_at_end = !is_whole && chosen.len() == later.len();
+        self.turn = chosen.last().map(|it| it.name).filter(|_| !is_at_end);
+        Ok(chosen)
+    }
+
+    fn base_if_due(&mut self) -> Option<Stored> {
         let pause = PERIOD.max(Duration::from_secs(self.chain.base.bytes / BASE_BYTES_PER_SECOND));
-        if time::now() + FIRST_PERIOD >= self.base_read + pause * if self.is_idle() { 10 } else { 1 } {
-            self.base_read = time::now();
-            chosen.push(self.chain.base);
+        if time::now() + FIRST_PERIOD < self.base_read + pause * if self.is_idle() { 10 } else { 1 } {
+            return None;
         }
-        chosen
+        self.base_read = time::now();
+        Some(self.chain.base)
     }
 
     fn has_lost_rival(&self, bucket: &Bucket) -> io::Result<bool> {
@@ -227,6 +254,10 @@ impl Cursor {
     }
 }
 
+fn order(name: Name) -> (Index, Name) {
+    (name.after(), name)
+}
+
 /// The first `count` objects, which end with the one that brings them to `bytes`.
 fn first_of<'a>(objects: impl Iterator<Item = &'a Stored>, count: usize, bytes: u64) -> Vec<Stored> {
     let mut sum = 0;
@@ -236,4 +267,28 @@ fn first_of<'a>(objects: impl Iterator<Item = &'a Stored>, count: usize, bytes: 
         before < bytes
     };
     objects.take(count).take_while(has_room).copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_archive::bucket::Location;
+
+    use super::*;
+
+    #[test]
+    fn a_log_that_no_check_lists_whole_is_read_in_order_and_then_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let bucket = Bucket::open(&Location::Directory(folder.path().to_owned())).unwrap();
+        let timeline = Timeline { cluster: 1, shard: 0, began_ms: 1, group: 1 };
+        let base = Name { timeline, kind: Kind::Base, last: 0, time_ms: 1 };
+        for last in 1..=150 {
+            let name = Name { kind: Kind::Log { after: last - 1, has_flush: false }, last, ..base };
+            bucket.put(&name.to_string(), b"").unwrap();
+        }
+        let base = Stored { name: base, bytes: 0 };
+        let mut audit = Audit::of(Chain { base, first_after: 0, newest: timeline, rivals: None }, None);
+        audit.new.reached = 140;
+        let read = (0..4).flat_map(|_| audit.next_in_turn(&bucket, None).unwrap());
+        assert_eq!(Vec::from_iter(read.map(|it| it.name.last)), Vec::from_iter((1..=140).chain(1..=64)));
+    }
 }

@@ -19,7 +19,7 @@ use kv_archive::format::{Link, LogBuilder, Name, Timeline};
 use kv_archive::idle::silence_ms;
 use kv_archive::listing::Scope;
 use kv_archive::objects::{list_from, read_log};
-use raft_core::core::Entry;
+use raft_core::core::{Entry, Index};
 
 use super::position::Position;
 use super::progress::Progress;
@@ -177,6 +177,32 @@ impl Archiver {
             (snapshot.index == name.last && Link::of_snapshot(snapshot).matches(link)).then(Vec::new)
         };
         Ok(entries.map(|entries| (name.timeline, LogBuilder::new(name.last, link), entries)))
+    }
+
+    /// Uploads the own entry beside each of `ends` that is another one, if the log still has it.
+    /// Readers see a fork only where objects overlap. Blocks the thread.
+    pub(super) fn contradict(&self, newest: Name, ends: &[(Index, Link)]) -> io::Result<()> {
+        let entry_after = |index: Index| {
+            let entries = self.group.replica().applied_after(index).map_err(io::Error::other)?;
+            io::Result::Ok(entries.into_iter().flatten().next())
+        };
+        for &(index, link) in ends.iter().filter(|(index, _)| *index > 1) {
+            let Some((before, own)) = entry_after(index - 2)?.zip(entry_after(index - 1)?) else { continue };
+            if Link::of(&own).matches(link) {
+                continue;
+            }
+            tracing::warn!(
+                target: "kvserver::admin::archiver::lineage",
+                revision = index,
+                "a copy of this node has replaced an object of the archive"
+            );
+            let mut builder = LogBuilder::new(index - 1, Link::of(&before));
+            builder.push(&own);
+            // The time differs from that in the name which both nodes have used.
+            let (name, object) = builder.finish(newest.timeline, newest.time_ms + 1, false);
+            self.bucket.put(&name.to_string(), &object)?;
+        }
+        Ok(())
     }
 
     /// Fails while another member may still continue the archive without a gap.

@@ -371,13 +371,16 @@ impl Archiver {
     }
 
     fn audit(&self, mut audit: Box<Audit>, position: Position) -> Outcome {
-        let finding = match offload(|| audit.check(&self.bucket, position.name.last)) {
+        let finding = match offload(|| audit.check(&self.bucket, position)) {
             // No member has archived an entry that is not committed.
             Ok(Finding::Whole(highest))
                 if highest > self.group.replica().applied_index()
                     && self.read_point().is_ok_and(|_| highest > self.group.replica().applied_index()) =>
             {
                 Ok(Finding::Forked)
+            }
+            Ok(Finding::Disputed(ends)) => {
+                offload(|| self.contradict(position.name, &ends)).map(|()| Finding::Disputed(ends))
             }
             finding => finding,
         };

@@ -172,7 +172,7 @@ impl Progress {
         match finding {
             Ok(Finding::Whole(_)) => {}
             Ok(Finding::Changed) => self.next_upkeep = None,
-            Ok(Finding::Forked) => return self.leave_timeline(),
+            Ok(Finding::Forked | Finding::Disputed(_)) => return self.leave_timeline(),
             Ok(Finding::Missing(problem)) => {
                 tracing::error!(
                     target: "kvserver::admin::archiver::progress",

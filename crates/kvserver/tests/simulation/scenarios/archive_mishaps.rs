@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::archive::{scenario, set, value_at, writer};
 use crate::archive::{await_moment, date_ms, newest_status, restored_from};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Layout};
 use crate::machine::Machine;
 use crate::simulate::{SETTLE_TIME, simulate, within};
 use crate::{mishaps, trace};
@@ -157,9 +157,71 @@ fn a_node_and_a_copy_that_both_have_restarted_keep_a_timeline_each_and_report_it
     }
 }
 
+/// Two nodes that start together upload in the same millisecond, unless the seed delays one.
+#[test]
+fn a_node_notices_that_its_copy_has_uploaded_an_object_under_the_same_name() {
+    let mut replaced = 0;
+    for (seed, later_writes) in (0..12).zip([[0, 0], [2, 0], [0, 2], [2, 3]].into_iter().cycle()) {
+        let trace = simulate(seed, || {
+            let cluster = &Cluster::start(Layout { nodes: 1, archives: true, ..Layout::default() });
+            let original = cluster.leader(0);
+            await_moment(cluster, 1);
+            let common_ms = set(&mut original.connect(), "common");
+            sleep(20);
+            await_moment(cluster, set(&mut original.connect(), "last"));
+            original.kill();
+            let copy = original.copy();
+            cluster.boot(&original);
+            stage(cluster, &copy);
+            within(SETTLE_TIME, || original.readiness());
+            let parted_ms = set(&mut original.connect(), "production");
+            sleep(5);
+            let nodes = [(&original, "production"), (&copy, "staging")];
+            for ((machine, value), count) in nodes.into_iter().zip(later_writes) {
+                for _ in 0..count {
+                    set(&mut machine.connect(), value);
+                }
+            }
+            sleep(90);
+            assert_eq!(value_at(cluster, common_ms).unwrap(), "common");
+            assert_eq!(value_at(cluster, parted_ms).ok(), None, "seed {seed}");
+            for (machine, value) in nodes {
+                assert!(note(machine).contains("a node and a copy of it"), "seed {seed}: {}", note(machine));
+                let has_it = |id: &String| latest(cluster, Some(id)).is_ok_and(|it| it == value);
+                assert!(timelines(cluster).iter().any(has_it), "seed {seed}: {value}");
+            }
+        });
+        replaced += trace.count("a copy of this node has replaced an object of the archive");
+    }
+    assert!(replaced > 0);
+}
+
 #[test]
 fn a_node_notices_a_fork_before_its_newest_base() {
     simulate(36, mishaps::run);
+}
+
+#[test]
+fn a_store_is_healthy_again_after_it_has_replaced_its_only_base() {
+    scenario(1, "", |cluster| {
+        let node = cluster.leader(0);
+        let archive = cluster.archive();
+        let first_of = |kind| archive.objects().into_iter().find(|name| name.contains(kind)).unwrap();
+        for _ in 0..3 {
+            await_moment(cluster, set(&mut node.connect(), "value"));
+        }
+        let bases = trace::count("the archive has a new base");
+        let mut logs = archive.objects().into_iter().filter(|name| name.contains("/log/"));
+        archive.damage(&logs.nth(2).unwrap());
+        sleep(40);
+        assert_eq!(trace::count("the archive has a new base"), bases + 1);
+        std::fs::remove_file(archive.path().join(first_of("/base/"))).unwrap();
+        archive.damage(&first_of("/base/"));
+        set(&mut node.connect(), "later");
+        sleep(70);
+        assert_eq!(node.verdict().unwrap(), "healthy", "{}", note(&node));
+        assert_eq!(latest(cluster, None).unwrap(), "later");
+    });
 }
 
 #[test]
@@ -204,6 +266,28 @@ fn a_new_base_follows_a_lost_or_damaged_object_within_a_minute() {
             assert_eq!((latest(cluster, None).unwrap(), newest_status(cluster, 0).gaps), (name, gaps));
         }
     });
+}
+
+#[test]
+fn each_object_of_a_growing_log_is_read_again_in_its_turn() {
+    for position in [2, 70, 140, 200] {
+        scenario(1, "", |cluster| {
+            let mut client = cluster.leader(0).connect();
+            let mut write_for = |seconds| {
+                for _ in 0..seconds {
+                    set(&mut client, "value");
+                    sleep(1);
+                }
+            };
+            write_for(480);
+            let mut logs = cluster.archive().objects().into_iter().filter(|name| name.contains("/log/"));
+            cluster.archive().damage(&logs.nth(position).unwrap());
+            assert!(latest(cluster, None).is_err());
+            // Five checks read 320 objects, and the log has no more by then.
+            write_for(160);
+            assert_eq!(latest(cluster, None), Ok("value".to_owned()), "object {position}");
+        });
+    }
 }
 
 #[test]
