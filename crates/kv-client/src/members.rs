@@ -38,7 +38,7 @@ impl Clerk {
     ///
     /// # Errors
     /// [`ClerkError::Invalid`] if the cluster refuses it, [`ClerkError::OutcomeUnknown`] if there
-    /// is no answer in time.
+    /// is no answer in time, and [`ClerkError::NotAppended`] if no node has taken it.
     pub fn change_member(&self, request: &ChangeMemberRequest) -> Result<(), ClerkError> {
         self.ask_members(|client, deadline| client.change(request, deadline).map(drop))
     }
@@ -95,11 +95,13 @@ impl Clerk {
             // A node may have to wait for a leader, so an attempt takes longer than one at a key.
             let config = self.shared.config;
             let deadline = attempts.deadline.min(time::now() + config.timeout / 2);
+            let mut is_open = false;
             let answer = self.shared.endpoints.ask(|channel| {
                 let client = KvMembersClient::new(channel.clone());
                 // So a node that is gone costs the time of a short attempt only.
                 client.list(&ListMembersRequest {}, deadline.min(time::now() + config.attempt_timeout))?;
-                call(channel, deadline)
+                // Only this call can leave a change in doubt.
+                call(channel, deadline).inspect_err(|error| is_open = !error.is_not_executed())
             });
             match answer {
                 Ok(answer) => return Ok(answer),
@@ -112,7 +114,7 @@ impl Clerk {
                     return Err(ClerkError::Invalid { message: status.to_string() });
                 }
                 Err(error) => {
-                    uncertain |= !error.is_not_executed();
+                    uncertain |= is_open;
                     attempts.note(error.to_string());
                 }
             }

@@ -14,7 +14,8 @@ use kv_protocol::command::{
     CommandError, Error, Refusal, Reply, Request, Response, decode_requests, encode_answers,
 };
 use kv_protocol::wire::proto::{
-    ExecuteRequest, ExecuteResponse, Kv, KvServer, StatusRequest, StatusResponse,
+    ChangeMemberRequest, ExecuteRequest, ExecuteResponse, Kv, KvMembers, KvMembersServer, KvServer,
+    ListMembersRequest, MemberList, StatusRequest, StatusResponse, TransferRequest, TransferResponse,
 };
 use kv_store::machine::KvMachine;
 
@@ -322,5 +323,41 @@ fn writes_of_many_fibers_use_sessions_of_their_own() {
         }
         assert_eq!(clerk.get("n"), Ok(Some(Bytes::from("200"))));
         assert!(fake.state.lock().machine.summary().sessions <= 20);
+    });
+}
+
+/// Takes a minute for a change, and this time for a list.
+struct SlowMembers(Duration);
+
+impl KvMembers for SlowMembers {
+    fn list(&self, _: &CallContext, _: ListMembersRequest) -> Result<MemberList, Status> {
+        time::sleep(self.0);
+        Ok(MemberList::default())
+    }
+
+    fn change(&self, _: &CallContext, _: ChangeMemberRequest) -> Result<MemberList, Status> {
+        time::sleep(Duration::from_secs(60));
+        Ok(MemberList::default())
+    }
+
+    fn transfer(&self, _: &CallContext, _: TransferRequest) -> Result<TransferResponse, Status> {
+        Err(Status::application("a fake has no other member"))
+    }
+}
+
+#[test]
+fn the_outcome_of_a_change_is_unknown_only_if_it_was_sent() {
+    in_simulation(|| {
+        let errors = [60, 0].map(|seconds| {
+            let service = KvMembersServer::new(SlowMembers(Duration::from_secs(seconds)));
+            let server =
+                Server::builder().service(service).bind("127.0.0.1:0".parse().unwrap()).unwrap().spawn();
+            let clerk = Clerk::new(vec![server.local_addr()], config(300)).unwrap();
+            let error = clerk.change_member(&ChangeMemberRequest::default()).unwrap_err();
+            server.shutdown(time::now() + Duration::from_secs(90));
+            error
+        });
+        let is_right = matches!(errors, [ClerkError::NotAppended { .. }, ClerkError::OutcomeUnknown { .. }]);
+        assert!(is_right, "{errors:?}");
     });
 }
