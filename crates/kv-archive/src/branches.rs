@@ -128,7 +128,7 @@ pub fn fork(
                 one.link_at(index).zip(other.link_at(index)).filter(|(one, other)| !one.matches(*other))
             };
             if let Some((one, other)) = conflict(name.after()) {
-                return hidden_fork(bucket, objects, name.after(), one.term.max(other.term)).map(Some);
+                return hidden_fork(bucket, objects, name.after(), one.term.min(other.term)).map(Some);
             }
             if (name.after()..=name.last.min(furthest.last)).any(|index| conflict(index).is_some()) {
                 return Ok(Some(furthest.after()));
@@ -142,7 +142,8 @@ pub fn fork(
 }
 
 /// Returns an entry before a fork whose first objects were replaced or lost: the histories already
-/// differ at `index`. A copy begins a term when it starts, so they agree before that `term`.
+/// differ at `index`. A copy begins a term when it starts, so they agree before `term`, which is
+/// the earlier of their terms there.
 fn hidden_fork(bucket: &Bucket, objects: &[Stored], index: Index, term: Term) -> io::Result<Index> {
     let is_earlier = |it: &Stored| it.name.after() < index.min(it.name.last);
     let listed = objects.iter().rev().copied().filter(is_earlier);
@@ -150,6 +151,10 @@ fn hidden_fork(bucket: &Bucket, objects: &[Stored], index: Index, term: Term) ->
     let mut common = index.saturating_sub(1);
     for object in earlier.filter(|it| it.as_ref().map_or(true, is_earlier)).take(MAX_HIDDEN) {
         let object = object?;
+        // Its objects were old, and audited, when they were packed.
+        if matches!(object.name.kind, Kind::Pack { .. }) {
+            break;
+        }
         common = object.name.after();
         let link = if_whole(fetch(bucket, &object))?.and_then(|fetched| fetched.link_at(common));
         if link.is_some_and(|link| link.term < term) {

@@ -5,17 +5,30 @@ use std::io;
 
 use crate::bucket::Bucket;
 use crate::catalog::{Range, Shard, Stored};
-use crate::format::{Kind, Timeline};
+use crate::format::{Kind, Timeline, is_damage};
 use crate::objects::{check, members, remove_all};
 
 /// Objects that are not needed if a base is whole.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Obsolete {
     pub kept: Stored,
+    /// A base that will do if `kept` is damaged, because the objects could not make up for that.
+    pub spare: Option<Stored>,
     pub objects: Vec<Stored>,
 }
 
 impl Obsolete {
+    /// Reads the base that stays, and returns it.
+    ///
+    /// # Errors
+    /// It is damaged, or the bucket fails.
+    pub fn check(&self, bucket: &Bucket) -> io::Result<Stored> {
+        match (check(bucket, &self.kept), self.spare.filter(|spare| *spare != self.kept)) {
+            (Err(error), Some(spare)) if is_damage(&error) => check(bucket, &spare).map(|()| spare),
+            (result, _) => result.map(|()| self.kept),
+        }
+    }
+
     /// The number of objects in the bucket.
     pub fn count(&self) -> usize {
         let count =
@@ -39,22 +52,21 @@ pub fn obsolete(shard: &Shard, own: Timeline, oldest_ms: u64, now_ms: u64) -> Ve
     };
     let newest_base = newest.bases.last().expect("a range has a base");
     let oldest_ms = oldest_ms.min(newest_base.name.time_ms);
-    let mut main = Obsolete { kept: base_at(newest, oldest_ms, now_ms), objects: Vec::new() };
+    let mut main =
+        Obsolete { kept: base_at(newest, oldest_ms, now_ms), spare: Some(*newest_base), objects: Vec::new() };
     let mut all = Vec::new();
     for objects in shard.timelines().filter(|objects| is_related(objects[0].name.timeline)) {
         let timeline = objects[0].name.timeline;
         let is_needed = |range: &&Range| range.until_ms >= oldest_ms || std::ptr::eq(*range, newest);
         let ranges = shard.ranges.iter().filter(|range| range.timeline() == timeline);
         if let Some(range) = ranges.filter(is_needed).min_by_key(|range| range.last) {
-            let first = base_at(range, oldest_ms, now_ms);
+            let kept = base_at(range, oldest_ms, now_ms);
             let is_old = |it: &&Stored| match it.name.kind {
-                Kind::Base => (it.name.last, it.name.time_ms) < (first.name.last, first.name.time_ms),
-                _ => it.name.last < first.name.last,
+                Kind::Base => (it.name.last, it.name.time_ms) < (kept.name.last, kept.name.time_ms),
+                _ => it.name.last < kept.name.last,
             };
-            // Nothing before a range makes up for its damaged base, so any whole base will do. The
-            // newest is the only one that the writer replaces.
-            let kept = if first == range.bases[0] { *newest_base } else { first };
-            all.push(Obsolete { kept, objects: objects.iter().filter(is_old).copied().collect() });
+            let spare = (kept == range.bases[0]).then_some(*newest_base);
+            all.push(Obsolete { kept, spare, objects: objects.iter().filter(is_old).copied().collect() });
         } else if timeline != own
             && timeline.began_ms < newest.timeline().began_ms
             && objects.iter().all(|object| object.name.time_ms < oldest_ms)
@@ -73,9 +85,9 @@ pub fn obsolete(shard: &Shard, own: Timeline, oldest_ms: u64, now_ms: u64) -> Ve
 /// A base is damaged, or the bucket fails.
 pub fn remove(bucket: &Bucket, parts: &[Obsolete], is_cancelled: impl Fn() -> bool) -> io::Result<()> {
     let mut checked = None;
-    for Obsolete { kept, objects } in parts {
-        if checked.replace(kept) != Some(kept) {
-            check(bucket, kept)?;
+    for part @ Obsolete { kept, objects, .. } in parts {
+        if checked != Some(*kept) {
+            checked = Some(part.check(bucket)?);
         }
         // A pack that was written since the listing may reach beyond its span.
         let inside = |span: Stored| {

@@ -148,9 +148,16 @@ fn retention_keeps_what_the_oldest_moment_needs_and_the_last_base() {
 }
 
 #[test]
-fn the_objects_before_a_gap_go_if_the_newest_base_is_whole() {
-    let names = [base(1, 1, 10), log(1, 2, 4, 20), base(1, 9, 30), log(1, 6, 12, 40), base(1, 9, 50)];
-    assert_eq!(pruned(&shard(&names), 1, 5), [(names[4], names[..2].to_vec())]);
+fn the_newest_base_stands_in_for_a_damaged_one_unless_an_earlier_base_of_its_range_could() {
+    let old = [base(1, 1, 2), log(1, 1, 2, 3)];
+    let new = [log(2, 2, 4, 20), log(2, 6, 12, 60), base(2, 9, 30), base(2, 10, 40), base(2, 11, 50)];
+    let shard = shard(&[&old[..], &new].concat());
+    let spares = |oldest_ms| {
+        let parts = obsolete(&shard, timeline(2), oldest_ms, 100);
+        Vec::from_iter(parts.iter().map(|part| part.spare.map(|it| it.name)))
+    };
+    assert_eq!(spares(5), [Some(new[4]), Some(new[4])]);
+    assert_eq!(spares(45), [Some(new[4]), None]);
 }
 
 #[test]

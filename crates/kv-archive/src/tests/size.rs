@@ -120,7 +120,7 @@ fn a_listing_skips_the_log_that_its_moment_does_not_need() {
     assert_eq!(old[0].count(), 39 + 2);
     // The base that stays is only a name, so a log object stands in for it.
     let kept = Stored { name: log(1, 39, 40, 1_080_000), bytes: 0 };
-    let part = retention::Obsolete { kept, objects: old[0].objects.clone() };
+    let part = retention::Obsolete { kept, spare: None, objects: old[0].objects.clone() };
     retention::remove(&archive.bucket, &[part], || false).unwrap();
     assert_eq!(archive.names("/log/")[0], kept.name.to_string());
 }
@@ -224,10 +224,11 @@ fn another_history_beside_a_pack_is_a_fork() {
 
 #[test]
 fn a_fork_begins_before_the_objects_that_a_copy_has_replaced() {
-    for (common, replaced) in [(2, 1), (2, 3), (100, 1), (100, 5)] {
+    // With `start`, the copy begins another term in each object.
+    for (common, replaced, copy) in [(2, 1, "copy"), (2, 3, "start"), (100, 1, "copy"), (100, 5, "copy")] {
         let archive = Archive::new();
         let parted = 1000 + 2 * common;
-        for (key, end) in [("production", 2000), ("staging", 2001)] {
+        for (key, end) in [("production", 2000), (copy, 2001)] {
             let mut objects = writes(1002, common);
             objects.push((parted + 2, format!("start@{} {key}", parted + 1)));
             objects.extend((2..=replaced).map(|n| (parted + 2 * n, key.to_owned())));

@@ -10,7 +10,6 @@ use kv_archive::format::Timeline;
 use kv_archive::history::shown;
 use kv_archive::idle::silence_ms;
 use kv_archive::listing::Scope;
-use kv_archive::objects::check;
 use kv_archive::reader::Reader;
 use kv_archive::retention::{self, Obsolete};
 use kv_config::Config;
@@ -73,7 +72,7 @@ impl Prune {
         };
         let (parts, reader) = plan.map_err(CtlError::Start)?;
         if self.dry_run {
-            let checked = parts.iter().try_for_each(|part| check(&reader.bucket, &part.kept));
+            let checked = parts.iter().try_for_each(|part| part.check(&reader.bucket).map(drop));
             checked.map_err(|error| CtlError::Start(format!("not all objects would be removed: {error}")))?;
         } else {
             let removed = retention::remove(&reader.bucket, &parts, || false);
@@ -141,7 +140,11 @@ fn of_timeline(
             shown(oldest.from_ms)
         ));
     }
-    Ok(vec![Obsolete { kept: *other.bases.last().expect("a range has a base"), objects: objects.to_vec() }])
+    Ok(vec![Obsolete {
+        kept: *other.bases.last().expect("a range has a base"),
+        spare: None,
+        objects: objects.to_vec(),
+    }])
 }
 
 fn newest(shard: &Shard, except: Option<Timeline>) -> Option<&Range> {
