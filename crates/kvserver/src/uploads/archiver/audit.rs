@@ -17,7 +17,7 @@ use kv_archive::branches::{Seams, fork};
 use kv_archive::bucket::Bucket;
 use kv_archive::catalog::Stored;
 use kv_archive::format::{Kind, Link, Name, Timeline, is_damage};
-use kv_archive::objects::list_from;
+use kv_archive::objects::{if_whole, list_from};
 use kv_process::sorting::SharedSort as _;
 use raft_core::core::Index;
 
@@ -56,6 +56,8 @@ pub(super) struct Audit {
     new: Cursor,
     /// The older object that was read last. A count would skip objects while the log grows.
     turn: Option<Name>,
+    /// The entry before the first upload of this node that no check has followed.
+    unread_after: Option<Index>,
     base_read: Instant,
     last_entry: Instant,
     /// The objects that overlap another one, and were compared with it.
@@ -102,6 +104,7 @@ impl Audit {
                 old: start,
                 new: start,
                 turn: None,
+                unread_after: None,
                 base_read: now,
                 last_entry: now,
                 compared: BTreeSet::new(),
@@ -111,6 +114,11 @@ impl Audit {
 
     pub(super) fn timeline(&self) -> Timeline {
         self.chain.base.name.timeline
+    }
+
+    /// Notes that this node has uploaded the entries after `after`.
+    pub(super) fn note_uploads(&mut self, after: Option<Index>) {
+        self.unread_after = self.unread_after.or(after);
     }
 
     /// Whether the next check is due, if the log ends with the entry `end`.
@@ -175,12 +183,16 @@ impl Audit {
                 result => result?,
             }
         }
+        for object in self.passed_by_base(bucket)? {
+            if_whole(seams.check(bucket, &object))?;
+        }
         let disputed = seams.disputed();
         if !disputed.is_empty() {
             return Ok(Finding::Disputed(disputed));
         }
         self.old = if is_all { Cursor::start(&self.chain) } else { old_end };
         self.new = new_end;
+        self.unread_after = None;
         let highest = new.iter().map(|it| it.name.last).max().unwrap_or(0);
         Ok(if has_new_timeline || self.has_lost_rival(bucket)? {
             Finding::Changed
@@ -202,14 +214,26 @@ impl Audit {
         objects
     }
 
+    /// Returns the uploads that a new base has passed before their check. The latest moment does
+    /// not need them, but they may be the only sign of a copy.
+    fn passed_by_base(&self, bucket: &Bucket) -> io::Result<Vec<Stored>> {
+        let Some(after) = self.unread_after.filter(|after| *after < self.chain.first_after) else {
+            return Ok(Vec::new());
+        };
+        let objects = self.own_entries(list_from(bucket, self.timeline(), after, NEW_OBJECTS)?);
+        let passed = objects.iter().filter(|it| it.name.after() < self.chain.first_after);
+        Ok(first_of(passed, NEW_OBJECTS, NEW_BYTES))
+    }
+
     /// Returns the older objects to read. Without a list of the whole log, it lists the next ones.
     fn next_in_turn(&mut self, bucket: &Bucket, whole_log: Option<Vec<Stored>>) -> io::Result<Vec<Stored>> {
         let is_whole = whole_log.is_some();
         let after = self.turn.map_or(self.chain.first_after, |name| name.after());
-        let mut old = match whole_log {
-            Some(objects) => objects,
-            None => self.own_entries(list_from(bucket, self.timeline(), after, PAGE)?),
-        };
+        let listed = whole_log.map_or_else(|| list_from(bucket, self.timeline(), after, PAGE), Ok)?;
+        // Markers that were not removed may fill a page.
+        let is_further = |name: &Name| name.timeline == self.timeline() && name.after() > after;
+        let page_end = listed.get(PAGE - 1).map(|it| it.name).filter(is_further);
+        let mut old = self.own_entries(listed);
         old.retain(|it| it.name.last <= self.new.reached);
         let (earlier, later) =
             old.split_at(old.partition_point(|it| Some(order(it.name)) <= self.turn.map(order)));
@@ -217,7 +241,7 @@ impl Audit {
         let count = if self.is_idle() { IDLE_OBJECTS } else { OLD_OBJECTS };
         let chosen = first_of(later.iter().chain(earlier), count, OLD_BYTES);
         let is_at_end = !is_whole && chosen.len() == later.len();
-        self.turn = chosen.last().map(|it| it.name).filter(|_| !is_at_end);
+        self.turn = if is_at_end { page_end } else { chosen.last().map(|it| it.name) };
         Ok(chosen)
     }
 

@@ -334,7 +334,8 @@ impl Archiver {
         let Some(position) = progress.position.filter(|_| progress.task.is_none()) else { return };
         let this = Arc::clone(self);
         let fiber = FiberBuilder::new().name("archive-upkeep");
-        if let Some(audit) = progress.audit.take_if(|audit| audit.is_due(position.name.last)) {
+        if let Some(mut audit) = progress.audit.take_if(|audit| audit.is_due(position.name.last)) {
+            audit.note_uploads(progress.unread_after.take());
             progress.task = Some(fiber.spawn(move || this.audit(audit, position)));
         } else if progress.next_upkeep.is_none_or(|(at, bytes)| at <= time::now() || bytes == 0)
             || self.orders.lock(|orders| orders.is_waiting())

@@ -8,6 +8,7 @@ use kv_archive::format::{Name, Timeline};
 use kv_archive::idle::MARKER_PERIOD_MS;
 use kv_archive::packer::Packer;
 use kv_node::peers::full_status::{ArchiveStatus, FullStatus};
+use raft_core::core::Index;
 
 use super::audit::{Audit, Finding};
 use super::position::{Position, Shown};
@@ -47,6 +48,8 @@ pub(super) struct Progress {
     pub(super) task: Option<JoinHandle<Outcome>>,
     /// `None` until an upkeep has found the base of `position`, and while a task has the audit.
     pub(super) audit: Option<Box<Audit>>,
+    /// The entry before the first one that this node has uploaded since the last audit began.
+    pub(super) unread_after: Option<Index>,
     pub(super) damaged: Vec<Name>,
     /// When the next upkeep is due, and after how many more bytes of log objects. `None` is now.
     pub(super) next_upkeep: Option<(Instant, u64)>,
@@ -130,6 +133,7 @@ impl Progress {
         self.next_upkeep =
             self.next_upkeep.filter(|_| is_same).map(|(at, left)| (at, left.saturating_sub(bytes)));
         self.has_advanced = true;
+        self.unread_after = self.unread_after.or((!next.name.is_marker()).then(|| next.name.after()));
     }
 
     /// Returns whether the timeline stays the same.
@@ -137,6 +141,7 @@ impl Progress {
         let is_same = self.is_on(next.name.timeline);
         if !is_same {
             self.must_branch = false;
+            self.unread_after = None;
             self.audit = None;
         }
         self.position = Some(next);

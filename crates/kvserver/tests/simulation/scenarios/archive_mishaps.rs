@@ -157,17 +157,28 @@ fn a_node_and_a_copy_that_both_have_restarted_keep_a_timeline_each_and_report_it
     }
 }
 
-/// Two nodes that start together upload in the same millisecond, unless the seed delays one.
 #[test]
 fn a_node_notices_that_its_copy_has_uploaded_an_object_under_the_same_name() {
+    start_together_after(20);
+}
+
+#[test]
+fn a_node_notices_a_replaced_object_before_a_base_that_was_due() {
+    // A base is due after half of the retention, which ends between the start and the first upload.
+    start_together_after(145);
+}
+
+/// Two nodes that start together upload in the same millisecond, unless the seed delays one.
+fn start_together_after(seconds: u64) {
     let mut replaced = 0;
     for (seed, later_writes) in (0..12).zip([[0, 0], [2, 0], [0, 2], [2, 3]].into_iter().cycle()) {
         let trace = simulate(seed, || {
-            let cluster = &Cluster::start(Layout { nodes: 1, archives: true, ..Layout::default() });
+            let settings = "archive_retention=300s".to_owned();
+            let cluster = &Cluster::start(Layout { nodes: 1, archives: true, settings, ..Layout::default() });
             let original = cluster.leader(0);
             await_moment(cluster, 1);
             let common_ms = set(&mut original.connect(), "common");
-            sleep(20);
+            sleep(seconds);
             await_moment(cluster, set(&mut original.connect(), "last"));
             original.kill();
             let copy = original.copy();

@@ -85,16 +85,17 @@ pub(crate) fn run(run: &Run) {
     }
 }
 
-/// Keeps all shards busy until each has read its log. An idle one would take hours for a long log.
+/// Waits until each shard has read its log. A long one needs writes: an idle shard takes hours.
 fn await_audits(run: &Run) {
     let objects = run.cluster.archive().objects();
     let shards = objects.chunk_by(|one, next| one.split('/').take(2).eq(next.split('/').take(2)));
     let longest = shards.map(<[_]>::len).max().unwrap_or(0);
-    for left in (0..=longest / AUDITED_OBJECTS).rev() {
+    for round in 0..longest / AUDITED_OBJECTS {
         // A change of a user is an entry in each shard, also in one without slots.
-        ask_healthy(run, &format!("ACL SETUSER auditor ~{left}"));
-        time::sleep(if left == 0 { AUDIT_TIME } else { AUDIT_PERIOD });
+        ask_healthy(run, &format!("ACL SETUSER auditor ~{round}"));
+        time::sleep(AUDIT_PERIOD);
     }
+    time::sleep(AUDIT_TIME);
 }
 
 fn write(run: &Run, tag: &str) -> Writes {
