@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_config::{Config, LeaseUse};
+use kv_process::net::attempts::Attempts;
 use kv_protocol::command::{Error, Read, ReadMode, Refusal, Request};
 use kv_protocol::slots::Redirect;
 use kv_protocol::source::Phase;
@@ -27,6 +28,10 @@ const PAUSE: Duration = Duration::from_millis(2);
 
 /// How long a leader may take to apply what this node has applied.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a walk waits for the next leader, and the pause between its attempts.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
+const LEADER_PAUSE: Duration = Duration::from_millis(20);
 
 /// Waits until the state of this node, or that of its leader, is recent enough.
 pub struct ReadBarrier {
@@ -77,9 +82,15 @@ impl ReadBarrier {
     }
 
     /// Returns a state that includes every write that was acknowledged before the call, for a walk
-    /// over all keys.
+    /// over all keys. It outlasts a change of the leader.
     pub fn state_now(&self, deadline: Instant) -> Result<Pin, Error> {
-        let pin = self.pin_now(deadline, View::pin_long)?;
+        let mut attempts = Attempts::until(deadline.min(self.group.call_deadline(LEADER_WAIT)), LEADER_PAUSE);
+        let pin = loop {
+            match self.pin_now(deadline, View::pin_long) {
+                Err(error) if error.is_transient() && !self.group.is_stopping() => attempts.pause(error)?,
+                result => break result?,
+            }
+        };
         match pin.source() {
             Some(source) if source.phase == Phase::Copying => Err(Error::Rejected {
                 message: format!("the store has only a part of its keys: it is {source}"),

@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, Layout};
 use crate::machine::Machine;
 use crate::pace::Size;
 use crate::redis_replica::replicate;
-use crate::simulate::{SETTLE_TIME, within};
+use crate::simulate::{SETTLE_TIME, concurrently, within};
 
 const ENTRIES: u32 = 700;
 const ENTRY_TIME: Duration = Duration::from_millis(10);
@@ -146,5 +146,24 @@ fn cluster_clients_get_no_map_from_before_a_shard_got_slots() {
         });
         ranges.dedup();
         assert_eq!(ranges, [0, 3]);
+    });
+}
+
+#[test]
+fn a_transfer_of_the_leadership_refuses_no_replica() {
+    let latency = Duration::from_millis(1)..=Duration::from_millis(5);
+    scenario(Layout { latency, ..Layout::default() }, |cluster| {
+        let members = cluster.members(0);
+        for delay in (0..40).step_by(2) {
+            let heir = cluster.followers(0)[0].id;
+            concurrently(members.len() + 1, |part| match members.get(part) {
+                Some(node) => {
+                    fiber_runtime::time::sleep(Duration::from_millis(delay));
+                    replicate(node, "? -1", 0, |_| false).unwrap();
+                }
+                None => cluster.clerk(0).transfer_leadership(heir).unwrap(),
+            });
+            fiber_runtime::time::sleep(Duration::from_secs(2));
+        }
     });
 }
