@@ -250,7 +250,7 @@ impl RdbFile {
 
     fn pin(&self) -> Result<Pin, String> {
         let deadline = time::now() + self.config.settings.request_timeout_ms;
-        self.barrier.state_now(deadline).map_err(|error| error.to_string())
+        self.barrier.await_state(deadline).map_err(|error| error.to_string())
     }
 
     fn follow_save_points(self: &Arc<Self>) {

@@ -82,20 +82,26 @@ impl ReadBarrier {
     }
 
     /// Returns a state that includes every write that was acknowledged before the call, for a walk
-    /// over all keys. It outlasts a change of the leader.
+    /// over all keys.
     pub fn state_now(&self, deadline: Instant) -> Result<Pin, Error> {
-        let mut attempts = Attempts::until(deadline.min(self.group.call_deadline(LEADER_WAIT)), LEADER_PAUSE);
-        let pin = loop {
-            match self.pin_now(deadline, View::pin_long) {
-                Err(error) if error.is_transient() && !self.group.is_stopping() => attempts.pause(error)?,
-                result => break result?,
-            }
-        };
+        let pin = self.pin_now(deadline, View::pin_long)?;
         match pin.source() {
             Some(source) if source.phase == Phase::Copying => Err(Error::Rejected {
                 message: format!("the store has only a part of its keys: it is {source}"),
             }),
             _ => Ok(pin),
+        }
+    }
+
+    /// As [`ReadBarrier::state_now`], but outlasts a change of the leader. It is for clients that
+    /// cannot turn to another node.
+    pub fn await_state(&self, deadline: Instant) -> Result<Pin, Error> {
+        let mut attempts = Attempts::until(deadline.min(self.group.call_deadline(LEADER_WAIT)), LEADER_PAUSE);
+        loop {
+            match self.state_now(deadline) {
+                Err(error) if error.is_transient() && !self.group.is_stopping() => attempts.pause(error)?,
+                result => return result,
+            }
         }
     }
 

@@ -300,7 +300,7 @@ impl Cluster for Api {
     }
 
     fn state_now(&self, deadline: Instant) -> Result<Pin, Error> {
-        self.barrier.state_now(deadline)
+        self.barrier.await_state(deadline)
     }
 
     fn announce(&self, index: u64) {

@@ -1,10 +1,11 @@
-//! `kvctl restore` beside clients, while leaders fail and slots move.
+//! `kvctl backup` and `restore` beside clients, while leaders fail and slots move.
 
 use std::time::Duration;
 
 use fiber_runtime::sim::{Host, network};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
+use kv_client::{Clerk, ClerkConfig};
 use kv_protocol::command::load::{Content, Entry, Expiry, Fate, STAGE_TTL_MS};
 use kv_protocol::command::{Call, Program, Reply};
 
@@ -138,5 +139,24 @@ fn clients_notice_a_published_collection_as_they_notice_any_write() {
         assert_eq!(cache.reply().texts(), ["invalidate", "queue"]);
         assert_eq!(watcher.call("MULTI\nSET queue mine\nEXEC"), Value::Null);
         assert_eq!(publish(cluster), Some(Fate::Lost), "the staged collection is gone");
+    });
+}
+
+#[test]
+fn a_backup_without_a_majority_names_the_cause_within_its_timeout() {
+    scenario(layout(1, 3, 1), |cluster| {
+        let survivor = cluster.leader(0);
+        let followers = cluster.followers(0);
+        followers.iter().for_each(|node| node.kill());
+        time::sleep(Duration::from_secs(10));
+        let timeout = Duration::from_millis(500);
+        let config = ClerkConfig { timeout, ..ClerkConfig::default() };
+        let clerk = Clerk::new(vec![survivor.rpc_address()], config).unwrap();
+        let began = time::now();
+        let error = clerk.dump(|_| Ok(())).unwrap_err().to_string();
+        assert!(error.contains("no leader"), "{error}");
+        // The last attempt may begin just before the end.
+        assert!(time::now() - began < timeout + Duration::from_millis(10));
+        followers.iter().for_each(|node| cluster.boot(node));
     });
 }
