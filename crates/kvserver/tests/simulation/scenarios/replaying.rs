@@ -155,13 +155,13 @@ fn a_transfer_of_the_leadership_refuses_no_replica() {
     scenario(Layout { latency, ..Layout::default() }, |cluster| {
         let members = cluster.members(0);
         for delay in (0..40).step_by(2) {
-            let heir = cluster.followers(0)[0].id;
+            let transferee = cluster.followers(0)[0].id;
             concurrently(members.len() + 1, |part| match members.get(part) {
                 Some(node) => {
                     fiber_runtime::time::sleep(Duration::from_millis(delay));
                     replicate(node, "? -1", 0, |_| false).unwrap();
                 }
-                None => cluster.clerk(0).transfer_leadership(heir).unwrap(),
+                None => cluster.clerk(0).transfer_leadership(transferee).unwrap(),
             });
             fiber_runtime::time::sleep(Duration::from_secs(2));
         }
