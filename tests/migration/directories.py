@@ -137,7 +137,8 @@ def killed(machine: Machine, program: str, has_preamble: bool = True) -> None:
     assert "MOON-HAS-NEWER-KEYS" in directory.refusal(program)
     visit(*directory.moon)
     stop(directory.process)
-    visit(program)
+    # With everysec, Redis may be killed before it has written an acknowledged command.
+    visit(program, "--appendfsync", "always")
     kill(directory.process)
     if not has(expected, "FCALL"):
         assert "another program has written" in directory.refusal(*directory.moon)
