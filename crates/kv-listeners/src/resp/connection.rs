@@ -86,7 +86,6 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         buffer: BytesMut::new(),
         read_bytes: MIN_READ,
         was_short: true,
-        short_read: Vec::new(),
         spare: None,
         last_row: None,
         partial: None,
@@ -130,10 +129,9 @@ struct ClientConnection<'a> {
     decoder: Decoder,
     buffer: BytesMut,
     read_bytes: usize,
-    /// The last read was short enough to be copied.
+    /// The last read was short, so the next one is tried without `buffer`.
     was_short: bool,
-    /// The memory of a read of [`MIN_READ`] bytes, and that of the last plan.
-    short_read: Vec<u8>,
+    /// The memory of the last plan.
     spare: Option<Box<plan::Planned>>,
     /// The row of the last request, if that has gone to the node as a command of its own.
     last_row: Option<planner::Row>,
@@ -183,7 +181,9 @@ impl ClientConnection<'_> {
         }
         let mut batch = Batch::default();
         loop {
-            let outcome = self.decoder.decode(&mut self.buffer, &mut batch);
+            // A short read has filled the batch already.
+            let outcome =
+                if batch.is_empty() { self.decoder.decode(&mut self.buffer, &mut batch) } else { Ok(()) };
             if !self.server.renames.is_empty() {
                 batch.undo_renames(&self.server.renames);
             }
@@ -247,7 +247,7 @@ impl ClientConnection<'_> {
                 }
             }
             if is_waiting && !self.memory.account.is_evicted() {
-                self.read()?;
+                self.read(&mut batch)?;
             } else {
                 // Reads of a single node wait for nothing.
                 fiber_runtime::yield_now();

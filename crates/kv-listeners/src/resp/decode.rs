@@ -19,6 +19,9 @@
 //! where it stopped, so a value that arrives in a thousand pieces costs as much as one that arrives
 //! whole. And little memory is taken on the word of a header: counts and lengths are held against
 //! [`Limits`] first, and the buffer grows with the bytes that came.
+//!
+//! Most reads are short, and have only complete arrays. `Decoder::decode_in_place` tries a short
+//! read first, in the memory that it has arrived in. If that fails, the read goes to the buffer.
 
 mod renaming;
 
@@ -27,6 +30,7 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use kv_protocol::command::CommandError;
 use kv_protocol::command::inline::split_words;
+use kv_protocol::command::input_bytes::InputBytes;
 use kv_protocol::command::program::is_payload;
 use kv_protocol::command::received::{Checked, Flags, Input, SharedInput};
 use kv_protocol::command::span::Span;
@@ -112,7 +116,7 @@ pub enum ProtocolError {
 /// The complete requests of one read, in their order.
 ///
 /// All of them share the memory they arrived in; nothing is copied until a key or a value is asked
-/// for, and then only a reference count goes up.
+/// for, and then only if the connection has lent that memory for a short read.
 #[derive(Debug, Default)]
 pub struct Batch {
     /// Shared with the commands that are being executed.
@@ -121,6 +125,10 @@ pub struct Batch {
     requests: Vec<Span>,
     /// Why requests were not kept, by their index.
     refusals: Vec<(usize, CommandError)>,
+    /// The length of the requests on the wire.
+    input_bytes: usize,
+    /// The memory for the next short read. `input` has it while those requests are executed.
+    pub(super) short_read: Vec<u8>,
 }
 
 impl Batch {
@@ -163,7 +171,7 @@ impl Batch {
 
     /// How many bytes the requests took on the wire.
     pub fn input_bytes(&self) -> usize {
-        self.input.bytes.len()
+        self.input_bytes
     }
 
     /// The memory of the requests while they are executed.
@@ -174,7 +182,7 @@ impl Batch {
     /// Forgets the requests and lets go of the memory they arrived in.
     #[inline]
     pub fn clear(&mut self) {
-        if !self.input.bytes.is_empty() {
+        if self.input_bytes > 0 {
             self.forget_requests();
         }
     }
@@ -183,12 +191,16 @@ impl Batch {
     fn forget_requests(&mut self) {
         self.requests.clear();
         self.refusals.clear();
+        self.input_bytes = 0;
         // One pipeline of huge requests must not hold its bookkeeping for the life of the
         // connection.
         self.requests.shrink_to(1024);
         match SharedInput::get_mut(&mut self.input) {
             Some(Input { bytes, spans }) => {
-                *bytes = Bytes::new();
+                match bytes {
+                    InputBytes::Shared(_) => *bytes = InputBytes::default(),
+                    InputBytes::Lent(read) => std::mem::swap(read, &mut self.short_read),
+                }
                 spans.clear();
                 spans.shrink_to(4096);
             }
@@ -202,7 +214,7 @@ impl Batch {
 /// kept.
 #[derive(Clone, Copy, Debug)]
 pub struct Arguments<'a> {
-    input: &'a Bytes,
+    input: &'a InputBytes,
     spans: &'a [Span],
 }
 
@@ -235,9 +247,14 @@ impl<'a> Arguments<'a> {
         &self.input[self.spans[index].range()]
     }
 
-    /// Word `index` for keeping: shares the memory the request arrived in.
+    /// Word `index` for keeping. After [`Decoder::decode`], it shares the memory it arrived in.
     pub fn bytes(&self, index: usize) -> Bytes {
-        self.input.slice(self.spans[index].range())
+        self.input.keep(&self.spans[index..=index]).next().expect("a span is a word")
+    }
+
+    /// All words for keeping.
+    pub(super) fn keep(&self) -> impl Iterator<Item = Bytes> {
+        self.input.keep(self.spans)
     }
 
     /// The words as the function of a command takes them.
@@ -259,7 +276,7 @@ impl<'a> Arguments<'a> {
 
     /// The words from `first` on.
     pub fn tail(&self, first: usize) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
-        let input = self.input;
+        let input = &self.input[..];
         self.spans[first.min(self.spans.len())..].iter().map(move |span| &input[span.range()])
     }
 }
@@ -303,7 +320,7 @@ impl Kept {
     }
 
     pub(super) fn into_input(self) -> SharedInput {
-        SharedInput::new(Input { bytes: self.bytes.into(), spans: self.spans })
+        SharedInput::new(Input::new(self.bytes, self.spans))
     }
 }
 
@@ -421,10 +438,35 @@ impl Decoder {
         }
         // A buffer with one owner grows without being copied each time.
         if start > 0 {
-            input.bytes = buffer.split_to(start).freeze();
+            input.bytes = InputBytes::Shared(buffer.split_to(start).freeze());
+            batch.input_bytes = start;
         }
         self.rebase(start);
         outcome
+    }
+
+    /// Fills a cleared batch from its `short_read` without a copy, if that has only complete
+    /// [short requests](short_request). Otherwise it changes nothing, and returns false.
+    #[inline]
+    pub(super) fn decode_in_place(&self, batch: &mut Batch) -> bool {
+        debug_assert!(matches!(self.state, State::Start) && batch.input_bytes == 0);
+        let input = SharedInput::get_mut(&mut batch.input).expect("an empty batch shares nothing");
+        let read = &batch.short_read[..];
+        let mut start = 0;
+        while start < read.len() {
+            let first = input.spans.len();
+            let end = short_request(read, start, &self.kept, &mut input.spans);
+            let Some(end) = end.filter(|_| batch.requests.len() < self.limits.batch_requests) else {
+                input.spans.clear();
+                batch.requests.clear();
+                return false;
+            };
+            batch.requests.push((first..input.spans.len()).into());
+            start = end;
+        }
+        input.bytes = InputBytes::Lent(std::mem::take(&mut batch.short_read));
+        batch.input_bytes = start;
+        true
     }
 
     /// Shifts the positions of a partial request after `by` bytes were taken off the buffer's
@@ -589,7 +631,7 @@ impl Decoder {
 
 /// Adds the words of a complete array of short bulks within `limits`, and returns its end. That is
 /// nearly every request. `None` leaves it to [`Decoder::request`], which can resume and refuse.
-#[inline]
+#[inline(always)]
 fn short_request(buffer: &[u8], start: usize, limits: &Limits, spans: &mut Vec<Span>) -> Option<usize> {
     let (count, mut rest) = short_header(b'*', &buffer[start..])?;
     for _ in 0..count {

@@ -40,7 +40,7 @@ pub(crate) fn decode(bytes: Bytes, check: Check) -> Result<Vec<Program>, DecodeE
     let mut reader = Reader::new(bytes.clone());
     reader.version()?;
     let count = reader.count(MAX_PROGRAMS)?;
-    let input = Input { bytes, spans: Vec::with_capacity(4 * count) };
+    let input = Input::new(bytes, Vec::with_capacity(4 * count));
     let mut frame = Frame { reader, input, commands: Vec::with_capacity(count) };
     let mut outlines = Vec::with_capacity(count);
     for _ in 0..count {

@@ -24,6 +24,7 @@ pub mod position;
 
 pub mod program;
 
+pub mod input_bytes;
 pub mod received;
 
 #[doc(hidden)]

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use fiber_runtime::sync::{BulkArc, Stock};
 
 use super::call::{self, Call};
+use super::input_bytes::InputBytes;
 use super::position;
 use super::span::Span;
 use super::write::Limits;
@@ -15,7 +16,7 @@ use super::write::Limits;
 /// The requests of one read of a connection, or of one call to the peer port.
 #[derive(Debug, Default)]
 pub struct Input {
-    pub bytes: Bytes,
+    pub bytes: InputBytes,
     /// Where each word is in `bytes`.
     pub spans: Vec<Span>,
 }
@@ -67,10 +68,13 @@ pub struct Received {
 }
 
 impl Input {
+    pub fn new(bytes: impl Into<Bytes>, spans: Vec<Span>) -> Input {
+        Input { bytes: InputBytes::Shared(bytes.into()), spans }
+    }
+
     /// Returns the command whose words have these indices.
     pub(super) fn call(&self, words: Span, database: u8) -> Call {
-        let words = self.spans[words.range()].iter().map(|span| self.bytes.slice(span.range()));
-        Call { database, words: words.collect() }
+        Call { database, words: self.bytes.keep(&self.spans[words.range()]).collect() }
     }
 }
 

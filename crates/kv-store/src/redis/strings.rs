@@ -167,7 +167,12 @@ impl SetOptions {
 }
 
 fn get(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
-    Ok(optional(string(batch, words.get(1))?.map(|(value, _)| value)))
+    let reply = |found: Option<(Bytes, u64)>| optional(found.map(|(value, _)| value));
+    // `string` would join the two ways, and copy the value for that.
+    match batch.plain_string(words.get(1)) {
+        Some(found) => Ok(reply(found)),
+        None => super::any_string(batch, words.get(1)).map(reply),
+    }
 }
 
 fn set(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {

@@ -5,11 +5,10 @@ use fiber_runtime::time;
 
 use super::{BATCH_BYTES, ClientConnection, Disconnected, MAX_READ, MIN_READ};
 use crate::resp::backlog;
+use crate::resp::decode::Batch;
 
-/// The largest read that is copied, into a buffer of at least [`MIN_BUFFER`] bytes. Such reads then
-/// seldom have to reclaim the buffer.
-const COPIED_BYTES: usize = 1024;
-const MIN_BUFFER: usize = 512;
+/// The largest read whose memory is [lent](kv_protocol::command::input_bytes::InputBytes::Lent).
+const SHORT_BYTES: usize = 1024;
 
 /// Bytes that are reserved for an argument before they come. Memory that is not written to takes no
 /// room.
@@ -21,9 +20,10 @@ const FULL_WINDOW_BYTES: usize = 32 * 1024;
 
 impl ClientConnection<'_> {
     /// Waits for input, and takes all that has arrived: each batch costs a commit. A request that
-    /// has begun must go on, an idle client may take the configured time.
+    /// has begun must go on, an idle client may take the configured time. `batch` has no
+    /// requests, and gets those of a short read.
     #[inline]
-    pub(super) fn read(&mut self) -> Result<(), Disconnected> {
+    pub(super) fn read(&mut self, batch: &mut Batch) -> Result<(), Disconnected> {
         self.session.pipeline.renew();
         let before = self.buffer.len();
         if let Some(backlog) = &self.backlog {
@@ -55,30 +55,28 @@ impl ClientConnection<'_> {
             && self.buffer.is_empty()
             && self.read_bytes == MIN_READ
             && self.buffer.capacity() <= MIN_READ;
-        if is_short && self.partial.is_none() { self.read_short() } else { self.read_long() }
+        if is_short && self.partial.is_none() { self.read_short(batch) } else { self.read_long() }
     }
 
-    /// Reads into memory of its own, and copies the input if it is short again.
+    /// Reads into the memory of the batch, and decodes the input there if it is short and complete.
     #[inline]
-    fn read_short(&mut self) -> Result<(), Disconnected> {
-        let Ok(read @ 1..) = self.stream.read_append(&mut self.short_read, MIN_READ) else {
+    fn read_short(&mut self, batch: &mut Batch) -> Result<(), Disconnected> {
+        // A batch without requests may still hold the input of empty lines.
+        batch.clear();
+        batch.short_read.clear();
+        let Ok(read @ 1..) = self.stream.read_append(&mut batch.short_read, MIN_READ) else {
             return Err(Disconnected);
         };
-        if read > COPIED_BYTES || self.short_read.capacity() > MIN_READ {
-            let buffer = std::mem::take(&mut self.short_read);
-            self.take_input(buffer, read, MIN_READ);
-            return Ok(());
+        if read > SHORT_BYTES || batch.short_read.capacity() > MIN_READ {
+            self.take_input(std::mem::take(&mut batch.short_read), read, MIN_READ);
+        } else if !self.decoder.decode_in_place(batch) {
+            self.buffer.extend_from_slice(&batch.short_read);
         }
-        if self.buffer.capacity() < read {
-            self.buffer.reserve(read.max(MIN_BUFFER));
-        }
-        self.buffer.extend_from_slice(&self.short_read);
-        self.short_read.clear();
         Ok(())
     }
 
     /// Reads into the buffer itself. A read into a `Vec` needs no zeros there first. An unshared
-    /// buffer keeps its memory when it becomes one, but that costs more than a short copy.
+    /// buffer keeps its memory when it becomes one, but that costs more than a short read.
     #[inline(never)]
     fn read_long(&mut self) -> Result<(), Disconnected> {
         let mut buffer = Vec::from(std::mem::take(&mut self.buffer));
@@ -115,7 +113,7 @@ impl ClientConnection<'_> {
         if let Some((_, bytes)) = &mut self.partial {
             *bytes += buffer.len() - before;
         }
-        self.was_short = read <= COPIED_BYTES;
+        self.was_short = read <= SHORT_BYTES;
         self.buffer = Bytes::from(buffer).into();
         if self.buffer.len() >= FULL_WINDOW_BYTES {
             self.read_on_after_freeze();

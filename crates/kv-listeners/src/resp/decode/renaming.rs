@@ -30,10 +30,8 @@ impl Batch {
                 spans.push((start..bytes.len()).into());
             }
         }
-        // The connection counts the bytes that it has received by this length.
-        bytes.resize(bytes.len().max(self.input_bytes()), 0);
         *SharedInput::get_mut(&mut self.input).expect("a new batch shares nothing") =
-            Input { bytes: bytes.into(), spans };
+            Input::new(bytes, spans);
     }
 }
 

@@ -285,6 +285,58 @@ fn keys_share_the_memory_they_arrived_in() {
     assert_eq!(key.as_ptr() as usize, start + 17);
 }
 
+/// Returns the batch of a short read, if that is decoded in place.
+fn in_place(limits: Limits, read: &[u8]) -> Option<Batch> {
+    let mut batch = Batch { short_read: read.to_vec(), ..Batch::default() };
+    if Decoder::new(limits).decode_in_place(&mut batch) {
+        return Some(batch);
+    }
+    assert!(batch.is_empty() && batch.memory_bytes() == 0 && batch.short_read == read, "{batch:?}");
+    None
+}
+
+const TWO_REQUESTS: &[u8] = b"*1\r\n$4\r\nPING\r\n*3\r\n$3\r\nSET\r\n$0\r\n\r\n$2\r\nhi\r\n";
+
+#[test]
+fn only_complete_requests_within_the_limits_are_decoded_in_place() {
+    let limits = Limits::default();
+    let complete = (1..=TWO_REQUESTS.len()).filter(|cut| in_place(limits, &TWO_REQUESTS[..*cut]).is_some());
+    assert_eq!(Vec::from_iter(complete), [14, TWO_REQUESTS.len()]);
+    for narrow in [
+        Limits { batch_requests: 1, ..limits },
+        Limits { arguments: 2, ..limits },
+        Limits { bulk_bytes: 3, ..limits },
+    ] {
+        assert!(in_place(narrow, TWO_REQUESTS).is_none(), "{narrow:?}");
+    }
+    for bit in 0..8 * TWO_REQUESTS.len() {
+        let mut read = TWO_REQUESTS.to_vec();
+        read[bit / 8] ^= 1 << (bit % 8);
+        if let Some(batch) = in_place(limits, &read) {
+            assert_eq!((words(&batch), None), one(&read), "bit {bit}");
+        }
+    }
+}
+
+#[test]
+fn the_next_short_read_gets_the_memory_but_changes_no_kept_word() {
+    let mut batch = in_place(Limits::default(), TWO_REQUESTS).unwrap();
+    let memory = batch.input.bytes.as_ptr();
+    let kept = Vec::from_iter(batch.request(1).keep());
+    batch.clear();
+    assert_eq!(batch.short_read.as_ptr(), memory);
+    batch.short_read.fill(0);
+    assert_eq!(kept, ["SET", "", "hi"]);
+}
+
+#[test]
+fn a_job_that_has_timed_out_keeps_the_memory_of_its_short_read() {
+    let mut batch = in_place(Limits::default(), TWO_REQUESTS).unwrap();
+    let of_job = batch.input().clone();
+    batch.clear();
+    assert_eq!((&of_job.bytes[..], batch.short_read.capacity()), (TWO_REQUESTS, 0));
+}
+
 #[test]
 fn bytes_that_were_seen_are_not_looked_at_again() {
     // A value of many pieces: work per piece must not grow with what is buffered. Counted, not

@@ -177,7 +177,7 @@ fn dry_run(context: &mut Context<'_>, words: Arguments<'_>) {
     let Some(user) = users.user(words.get(2)) else {
         return context.out.error(&format!("ERR User '{}' not found", shown(2)));
     };
-    let request: Vec<bytes::Bytes> = (3..words.len()).map(|index| words.bytes(index)).collect();
+    let request: Vec<bytes::Bytes> = words.keep().skip(3).collect();
     // Rules about a subcommand that is missing here still decide what `kvctl` may do.
     match redis::find(&&request[..]).filter(|spec| !spec.has(INTERNAL)) {
         Some(spec) if spec.has(MISSING) => {}

@@ -322,7 +322,7 @@ fn refusal_at_exec(denied: &Denied) -> String {
     )
 }
 
-/// A command for the state machine. Its words share the memory of the request.
+/// A command for the state machine.
 pub(in crate::resp) fn call(database: u8, words: Arguments<'_>) -> Call {
-    Call { database, words: (0..words.len()).map(|index| words.bytes(index)).collect() }
+    Call { database, words: words.keep().collect() }
 }

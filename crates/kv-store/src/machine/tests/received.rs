@@ -21,7 +21,7 @@ pub(super) fn received(line: &str) -> Received {
         let start = word.as_ptr().addr() - line.as_ptr().addr();
         Span::from(start..start + word.len())
     };
-    let input = SharedInput::new(Input { bytes: bytes(line), spans: words.iter().map(span).collect() });
+    let input = SharedInput::new(Input::new(bytes(line), words.iter().map(span).collect()));
     let spec = redis::find(&&words[..]).unwrap();
     let checked = Checked::new(&input, Span::from(0..words.len()), 0, spec.id, spec.request_flags());
     Received::new(input, checked)
