@@ -9,6 +9,9 @@ use libmimalloc_sys as sys;
 /// Every block of `mi_malloc` has this alignment.
 const WORD_BYTES: usize = size_of::<usize>();
 
+/// As in C, a block of `mi_malloc` with at least this size has this alignment. Lua asks for it.
+const MAX_ALIGN_BYTES: usize = 16;
+
 /// The first attempt to list areas has room for this number.
 const FIRST_CAPACITY: usize = 16 << 10;
 
@@ -45,9 +48,10 @@ pub struct Allocator;
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: both take any size, and the alignment of a layout is a power of two.
+        // SAFETY: both take any size, and the alignment of a layout is a power of two. `mi_malloc`
+        // gets only the layouts whose alignment all of its blocks of that size have.
         let block: *mut u8 = unsafe {
-            if layout.align() <= WORD_BYTES {
+            if layout.align() <= WORD_BYTES || layout.align() <= MAX_ALIGN_BYTES.min(layout.size()) {
                 sys::mi_malloc(layout.size()).cast()
             } else {
                 sys::mi_malloc_aligned(layout.size(), layout.align()).cast()

@@ -78,7 +78,7 @@ pub fn now(clock: Clock) -> Instant {
 
 /// Begins a script.
 pub(crate) fn begin(lua: &Lua, limits: &ScriptLimits) {
-    LIMITS.set(Some(limits.clone()));
+    LIMITS.with_borrow_mut(|own| *own = Some(limits.clone()));
     BASE.set(lua.used_memory());
     GROWTH.set(0);
     // A machine can reach its limit between two charges, so the limits of all fit into the budget.

@@ -110,7 +110,8 @@ impl Scripts {
         killed.store(false, Ordering::Relaxed);
         // The last tenth of the time is for the reply.
         let left = context.deadline.saturating_duration_since(began);
-        let limit = left - Duration::from_nanos(left.as_nanos() as u64 / 10);
+        let limit = left - left / 10;
+        let until = began + limit;
         let most = if is_trial { trial::MAX_TURNS * trial::TURN } else { limit };
         write_batch.limit_time(CLOCK, limit.min(most), Stop::Late);
         let is_function = name.starts_with("fcall");
@@ -118,7 +119,7 @@ impl Scripts {
         let session = Session {
             limits: ScriptLimits {
                 clock: CLOCK,
-                until: began + limit,
+                until,
                 killed: Arc::clone(&killed),
                 is_reader: context.blocked_clients.is_none(),
                 is_trial,
@@ -130,7 +131,7 @@ impl Scripts {
             rights: if let Program::Limited { user, .. } = program { Some(self.rights(user)) } else { None },
             notes: Default::default(),
         };
-        let program_run = Running { began, until: began + limit, killed: Arc::clone(&killed), is_function };
+        let program_run = Running { began, until, killed: Arc::clone(&killed), is_function };
         self.running.lock(|running| running.push(program_run));
         let run = || session.run(|| redis::run(write_batch, program));
         IS_BUSY.set(true);
@@ -139,7 +140,7 @@ impl Scripts {
         IS_BUSY.set(false);
         self.running.lock(|running| running.retain(|other| !Arc::ptr_eq(&other.killed, &killed)));
         let is_late = write_batch.stopped().or(notes.stop) == Some(Stop::Late);
-        if is_trial && is_late && kv_script::now(CLOCK) < began + limit {
+        if is_trial && is_late && kv_script::now(CLOCK) < until {
             tracing::debug!(target: "kvserver::group::scripts", "a script runs again on another thread");
             context.end_trials(began);
             return Err(Error::refused(Refusal::Overloaded));

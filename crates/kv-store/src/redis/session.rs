@@ -99,18 +99,22 @@ fiber_local! {
 
 impl Session {
     /// Makes scripts possible on this fiber while `body` executes a program.
+    #[inline(always)]
     pub fn run<T>(self, body: impl FnOnce() -> T) -> (T, Notes) {
-        struct End;
-        impl Drop for End {
+        struct End<'a>(&'a RefCell<Option<Rc<Session>>>);
+        impl Drop for End<'_> {
+            #[inline]
             fn drop(&mut self) {
-                SESSION.with(RefCell::take);
+                self.0.take();
             }
         }
         let session = Rc::new(self);
-        let _end = End;
-        SESSION.with(|own| own.replace(Some(Rc::clone(&session))));
-        kv_script::begin_program();
-        let result = body();
+        let result = SESSION.with(|own| {
+            let _end = End(own);
+            own.replace(Some(Rc::clone(&session)));
+            kv_script::begin_program();
+            body()
+        });
         let mut notes = session.notes.take();
         notes.stop = kv_script::stopped();
         notes.cross_slot_effect = session.reach.get().and_then(Reach::effect);

@@ -108,13 +108,16 @@ impl<T: 'static> FiberLocal<T> {
         }
     }
 
+    #[inline]
     fn of_fiber(&'static self, fiber: &Header) -> Result<NonNull<T>, AccessError> {
         // A static's address is its identity: it holds a function pointer, so no two share one.
         let key = std::ptr::from_ref(self).addr();
         let locals = &fiber.extras().locals;
-        if let Some(value) = locals.find(key) {
-            return Ok(value.cast());
-        }
+        locals.find(key).map_or_else(|| self.add_to(locals, key), |value| Ok(value.cast()))
+    }
+
+    #[cold]
+    fn add_to(&self, locals: &Locals, key: usize) -> Result<NonNull<T>, AccessError> {
         if locals.closed.get() {
             return Err(AccessError);
         }
@@ -219,6 +222,7 @@ unsafe fn discard<T>(value: NonNull<()>) {
 }
 
 impl Locals {
+    #[inline]
     fn find(&self, key: usize) -> Option<NonNull<()>> {
         self.slots.borrow().iter().find(|slot| slot.key == key).map(|slot| slot.value)
     }
