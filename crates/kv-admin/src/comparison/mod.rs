@@ -172,6 +172,13 @@ impl ConsistencyCheck {
         if members.is_joint() || members.get(self.group.id()).is_none() {
             return None;
         }
+        // A single node agrees with itself at each index, so the newest is enough.
+        if let [only] = members.members()
+            && only.votes()
+        {
+            let &(index, own) = hashes.first()?;
+            return Some(Comparison { index, own, votes: BTreeMap::from([(only.id, Some(own))]) });
+        }
         let request = HashesRequest { indices: hashes.iter().map(|(index, _)| *index).collect() };
         let deadline = time::now() + self.group.leader_timeout();
         let ask = move |channel| KvStateClient::new(channel).hashes(&request, deadline);

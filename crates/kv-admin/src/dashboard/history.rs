@@ -146,7 +146,13 @@ impl History {
     /// Drops what is too old or too new, and the reports of nodes that are no members.
     pub(super) fn trim(&mut self, now_ms: u64, is_member: impl Fn(u64) -> bool) {
         let kept = now_ms.saturating_sub(KEPT_MS)..now_ms + AHEAD_MS;
-        self.samples.retain(|(time_ms, _), _| kept.contains(time_ms));
+        // There are hundreds for each node, and only those at the ends can be outside.
+        while let Some(old) = self.samples.first_entry().filter(|it| it.key().0 < kept.start) {
+            old.remove();
+        }
+        while let Some(early) = self.samples.last_entry().filter(|it| it.key().0 >= kept.end) {
+            early.remove();
+        }
         self.known.retain(|_, time_ms| kept.contains(time_ms));
         self.events.retain(|event| event.time_ms < kept.end);
         self.reports.retain(|node, _| is_member(*node));

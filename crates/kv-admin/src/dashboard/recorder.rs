@@ -45,7 +45,7 @@ impl Dashboard {
             counted_at: time::now(),
             cpu_ms: (process::usage().cpu_seconds * 1000.0) as u64,
             lacked_leader: false,
-            commands: VecDeque::from([CommandTotals::new()]),
+            commands: VecDeque::from([CommandTotals::default()]),
         };
         recorder.report();
         let mut fetched_ms = 0;
@@ -168,13 +168,7 @@ impl Recorder<'_> {
         let dashboard = self.dashboard;
         let listener = self.listener.as_deref();
         let totals = listener.map(Statistics::command_totals).unwrap_or_default();
-        let mut commands = totals.clone();
-        commands.retain(|name, (requests, time_us)| {
-            let earlier = self.commands[0].get(name).copied().unwrap_or_default();
-            *requests -= earlier.0;
-            *time_us -= earlier.1;
-            *requests > 0
-        });
+        let commands = totals.since(&self.commands[0]);
         self.commands.push_back(totals);
         if self.commands.len() as u64 > 60_000 / PERIOD_MS {
             self.commands.pop_front();

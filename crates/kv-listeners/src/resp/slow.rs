@@ -161,8 +161,8 @@ impl SlowLog {
     }
 
     /// The newest ones, newest first.
-    pub(super) fn newest(&self, count: usize) -> Vec<Entry> {
-        self.kept.lock(|(_, entries)| entries.iter().take(count).map(|entry| Entry::clone(entry)).collect())
+    pub(super) fn newest<T>(&self, count: usize, copy: impl Fn(&Entry) -> T) -> Vec<T> {
+        self.kept.lock(|(_, entries)| entries.iter().take(count).map(|entry| copy(entry)).collect())
     }
 
     pub(super) fn len(&self) -> usize {

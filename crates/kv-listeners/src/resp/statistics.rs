@@ -1,5 +1,6 @@
 //! `Statistics`: what the listener counts for `INFO`, `SLOWLOG`, `LATENCY` and the dashboard.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,12 +28,25 @@ use crate::listener::{Connection, Listener};
 pub struct SlowCommand {
     /// When it ended, since 1970.
     time_ms: u64,
-    command: String,
+    command: Cow<'static, str>,
     took_us: u64,
 }
 
 /// For each command that was requested: the requests, and their time together in microseconds.
-pub type CommandTotals = BTreeMap<String, (u64, u64)>;
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct CommandTotals(BTreeMap<Cow<'static, str>, (u64, u64)>);
+
+impl CommandTotals {
+    /// Returns what the same node has counted after `earlier`.
+    pub fn since(&self, earlier: &CommandTotals) -> CommandTotals {
+        let added = self.0.iter().filter_map(|(name, &(requests, time_us))| {
+            let before = earlier.0.get(name).copied().unwrap_or_default();
+            (requests > before.0).then(|| (name.clone(), (requests - before.0, time_us - before.1)))
+        });
+        CommandTotals(added.collect())
+    }
+}
 
 pub struct Statistics {
     node: Arc<NodeApi>,
@@ -73,14 +87,11 @@ impl Statistics {
 
     /// The newest entries of the slow log, newest first.
     pub fn slow_commands(&self, count: usize) -> Vec<SlowCommand> {
-        let entries = self.slow.newest(count).into_iter();
-        entries
-            .map(|it| SlowCommand {
-                time_ms: it.time() * 1000,
-                command: it.command.to_owned(),
-                took_us: it.took_us,
-            })
-            .collect()
+        self.slow.newest(count, |it| SlowCommand {
+            time_ms: it.time() * 1000,
+            command: it.command.into(),
+            took_us: it.took_us,
+        })
     }
 
     pub fn clients(&self) -> u64 {
@@ -91,10 +102,12 @@ impl Statistics {
     pub fn command_totals(&self) -> CommandTotals {
         self.latencies.flush();
         let metrics = &self.metrics;
-        let all = redis::commands().zip(metrics.requests.iter().zip(&metrics.times));
-        all.filter(|(_, (requests, _))| requests.get() > 0)
-            .map(|(spec, (requests, time))| (spec.name.to_owned(), (requests.get(), time.get() / 1000)))
-            .collect()
+        let used =
+            metrics.requests.iter().map(|it| it.get()).enumerate().filter(|(_, requests)| *requests > 0);
+        let total = |(id, requests): (usize, u64)| {
+            (redis::rows()[id].name.into(), (requests, metrics.times[id].get() / 1000))
+        };
+        CommandTotals(used.map(total).collect())
     }
 
     /// Counts a request that was executed alone, and keeps it if it was slow.
@@ -220,4 +233,18 @@ pub(super) struct Rate {
     at: Instant,
     commands: u64,
     per_second: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Nodes of other releases and the dashboard read this JSON.
+    #[test]
+    fn a_difference_of_totals_has_only_the_commands_that_were_requested_again() {
+        let [earlier, later]: [CommandTotals; 2] =
+            [r#"{"get":[1,5],"set":[2,9]}"#, r#"{"del":[1,1],"get":[1,5],"set":[5,20]}"#]
+                .map(|text| serde_json::from_str(text).unwrap());
+        assert_eq!(serde_json::to_string(&later.since(&earlier)).unwrap(), r#"{"del":[1,1],"set":[3,11]}"#);
+    }
 }

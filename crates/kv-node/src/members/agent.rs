@@ -41,7 +41,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const PAUSE_WITHOUT_LEADER: Duration = Duration::from_millis(200);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-/// A leader makes a round so often in any case: a member may have become part of another cluster.
+/// A leader with peers makes a round so often in any case: a member may have become part of another
+/// cluster.
 const LEADER_PAUSE: Duration = Duration::from_secs(2);
 
 /// What the agent needs from its node: a replica, and a way to the others.
@@ -197,7 +198,7 @@ impl<H: Host> Agent<H> {
             if has_news
                 || has_lone_leader
                 || !self.is_settled
-                || leads && self.led_at + LEADER_PAUSE <= time::now()
+                || leads && !self.answers.is_empty() && self.led_at + LEADER_PAUSE <= time::now()
             {
                 let is_done = matches!(
                     self.round()?,

@@ -79,9 +79,13 @@ impl Distribution {
 
     /// Returns what the same histogram has counted after `earlier`.
     pub fn since(&self, earlier: &Distribution) -> Distribution {
-        let before = |bucket| earlier.0.iter().find(|it| it.0 == bucket).map_or(0, |it| it.1);
-        let counts = self.0.iter().map(|&(bucket, count)| (bucket, count.saturating_sub(before(bucket))));
-        Distribution(counts.filter(|(_, count)| *count > 0).collect())
+        let mut earlier = earlier.0.iter().peekable();
+        let added = |&(bucket, count): &(u8, u64)| {
+            while earlier.next_if(|it| it.0 < bucket).is_some() {}
+            let before = earlier.next_if(|it| it.0 == bucket).map_or(0, |it| it.1);
+            (count > before).then(|| (bucket, count - before))
+        };
+        Distribution(self.0.iter().filter_map(added).collect())
     }
 
     pub fn count(&self) -> u64 {

@@ -205,13 +205,13 @@ impl Registry {
     /// What the histograms of these names have counted, together.
     #[doc(hidden)]
     pub fn distribution(&self, names: &[&str]) -> Distribution {
-        let mut parts = Vec::new();
+        let mut sum = Buckets::default();
         self.visit(names, |series| {
             if let Series::Histogram(histogram) = series {
-                parts.push(histogram.distribution());
+                sum.add_all(&histogram.buckets());
             }
         });
-        Distribution::sum(&parts)
+        sum.distribution()
     }
 
     /// Calls `visit` for each series of these names.

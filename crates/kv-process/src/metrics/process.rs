@@ -55,21 +55,18 @@ pub fn id() -> u32 {
 
 /// Reads the kernel's figures; zeros where `/proc` is not there.
 pub fn usage() -> Usage {
-    let status = read("/proc/self/status").unwrap_or_default();
-    let mut usage = Usage {
-        resident_bytes: figure(&status, "\nVmRSS:") * 1024,
-        virtual_bytes: figure(&status, "\nVmSize:") * 1024,
-        threads: figure(&status, "\nThreads:"),
-        ..Usage::default()
-    };
+    // The resident memory in `stat` is less exact.
+    let mut usage =
+        Usage { resident_bytes: kernel_bytes("/proc/self/status", "\nVmRSS:"), ..Usage::default() };
     if let Ok(stat) = read("/proc/self/stat") {
         // The program's name stands in parentheses and may hold blanks; fields are counted behind
         // it.
-        let fields: Vec<&str> = stat
-            .rsplit_once(')')
-            .map_or(Vec::new(), |(_, rest)| rest.split_ascii_whitespace().take(20).collect());
-        let ticks =
-            |index: usize| fields.get(index).and_then(|field| field.parse::<f64>().ok()).unwrap_or(0.0);
+        let mut rest = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_ascii_whitespace();
+        let fields: [&str; 21] = std::array::from_fn(|_| rest.next().unwrap_or_default());
+        let number = |index: usize| fields[index].parse::<u64>().unwrap_or(0);
+        let ticks = |index| number(index) as f64;
+        usage.threads = number(17);
+        usage.virtual_bytes = number(20);
         usage.cpu_seconds = (ticks(11) + ticks(12)) / TICKS_PER_SECOND;
         usage.system_seconds = ticks(12) / TICKS_PER_SECOND;
         usage.started = boot_time() + ticks(19) / TICKS_PER_SECOND;

@@ -100,6 +100,16 @@ fn percentiles_are_those_of_all_parts_since_an_earlier_moment() {
 }
 
 #[test]
+fn a_difference_has_the_old_and_the_new_buckets_that_have_grown() {
+    let of = |millis: &[u64]| {
+        let histogram = Histogram::default();
+        millis.iter().for_each(|it| histogram.observe(Duration::from_millis(*it)));
+        histogram.distribution()
+    };
+    assert_eq!(of(&[1, 2, 4, 4, 8, 16, 32]).since(&of(&[2, 4, 16])), of(&[1, 4, 8, 32]));
+}
+
+#[test]
 fn label_values_are_escaped() {
     assert_eq!(text::labels(&[("a", "x\"y\\z\n"), ("b", "")]), "a=\"x\\\"y\\\\z\\n\",b=\"\"");
 }
@@ -108,6 +118,10 @@ fn label_values_are_escaped() {
 fn the_process_has_memory_and_threads() {
     let usage = process::usage();
     assert!(usage.resident_bytes > 0 && usage.threads > 0, "{usage:?}");
+    assert!(
+        usage.virtual_bytes > usage.resident_bytes && usage.virtual_bytes.is_multiple_of(4096),
+        "{usage:?}"
+    );
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs_f64();
     assert!(usage.started > 0.0 && usage.started < now + 2.0, "{usage:?} at {now}");
     let mut out = String::new();

@@ -144,7 +144,11 @@ impl Histogram {
     /// The counts at this moment.
     #[doc(hidden)]
     pub fn distribution(&self) -> Distribution {
-        Distribution::new(self.0.counts())
+        self.buckets().distribution()
+    }
+
+    pub(super) fn buckets(&self) -> Buckets {
+        Buckets(self.0.counts())
     }
 
     pub(super) fn encode(&self, text: &mut Text<'_>, name: &str, labels: &str) {

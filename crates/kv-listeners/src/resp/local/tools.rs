@@ -19,7 +19,7 @@ pub(super) fn slowlog(context: &mut Context<'_>, subcommand: Slowlog, words: Arg
             let Ok(count @ -1..) = count else {
                 return context.out.error("ERR count should be greater than or equal to -1");
             };
-            let entries = slow.newest(usize::try_from(count).unwrap_or(usize::MAX));
+            let entries = slow.newest(usize::try_from(count).unwrap_or(usize::MAX), Clone::clone);
             context.out.array(entries.len());
             for entry in entries {
                 context.out.array(6);

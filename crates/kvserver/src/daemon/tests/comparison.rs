@@ -133,3 +133,14 @@ fn nodes_agree_under_writes_and_after_snapshots_and_restarts() {
         assert!(cluster.running().all(|node| node.status().note.is_empty() && !node.group.is_stopping()));
     });
 }
+
+#[test]
+fn a_single_node_agrees_with_itself_up_to_its_last_write() {
+    in_simulation(|| {
+        let cluster = Cluster::start(1, &[]);
+        for key in ["first", "second"] {
+            execute_one(cluster.node(cluster.leader()), put(key, "v")).unwrap();
+            wait_for_agreement(&cluster);
+        }
+    });
+}
