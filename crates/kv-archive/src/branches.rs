@@ -60,23 +60,38 @@ impl Seams {
 }
 
 /// Returns the pairs of timelines that one Raft group has written at the same time, with different
-/// entries.
+/// entries. The pairs of which an operator should remove one come first.
 ///
 /// # Errors
 /// The bucket fails.
 pub fn rivals(bucket: &Bucket, shard: &Shard) -> io::Result<Vec<[Timeline; 2]>> {
     let ends = Vec::from_iter(shard.timelines().filter_map(end_of));
     let mut found = Vec::new();
+    let mut former = Vec::new();
     for (position, one) in ends.iter().enumerate() {
         for other in &ends[position + 1..] {
             let pair = [one.timeline, other.timeline];
             let overlaps = pair[0].began_ms.max(pair[1].began_ms) < one.time_ms.min(other.time_ms);
             if overlaps && pair[0].home() == pair[1].home() && differ(bucket, shard, pair)? {
-                found.push(pair);
+                match next_after_fork(bucket, shard, *one)? {
+                    None => found.push(pair),
+                    // An operator has removed the history that has overlapped the other one.
+                    Some(next) if shard.objects_of(next).is_empty() => {}
+                    Some(_) => former.push(pair),
+                }
             }
         }
     }
+    found.append(&mut former);
     Ok(found)
+}
+
+/// The writers of a fork leave their timeline one after the other. If the timeline with this `end`
+/// has a fork, returns the branch in which its last writer has gone on.
+fn next_after_fork(bucket: &Bucket, shard: &Shard, end: Name) -> io::Result<Option<Timeline>> {
+    let is_later = |it: &&Timeline| it.home() == end.timeline.home() && it.began_ms >= end.time_ms;
+    let Some(next) = shard.branches.iter().find(is_later) else { return Ok(None) };
+    Ok(fork(bucket, shard.objects_of(end.timeline), |_| true)?.map(|_| *next))
 }
 
 /// Whether two timelines have different histories.
