@@ -302,8 +302,8 @@ impl Node {
         let storage_check = StorageCheck::new(&config, &space, &group);
         let backups =
             backups.map(|bucket| Backups::new(&config, &group, &dumper, &journal, &reporter, bucket));
-        let archiver =
-            archive.map(|bucket| Archiver::new(&config, &space, &group, &reporter, &sharing, bucket));
+        let archiver = archive
+            .map(|bucket| Archiver::new(&config, &space, &group, &shards, &reporter, &sharing, bucket));
         let lifecycle = Arc::new(Lifecycle::new(options.is_redis_server, options.loads));
         let rdb_file = RdbFile::new(&config, &group, &barrier, &lifecycle);
         let consistency =

@@ -17,6 +17,7 @@
 mod audit;
 mod checks;
 mod claim;
+mod confirmation;
 mod horizon;
 mod lineage;
 mod log;
@@ -40,6 +41,7 @@ use kv_archive::{branches, packer};
 use kv_config::Config;
 use kv_node::group::Group;
 use kv_node::peers::full_status::FullStatus;
+use kv_node::shards::Shards;
 use kv_node::status::StatusReporter;
 use kv_node::storage::forecast::needed_bytes;
 use kv_node::storage::space::Space;
@@ -50,7 +52,6 @@ use kv_process::runtime::stop::Stop;
 use kv_protocol::command::Role;
 use kv_protocol::command::since::PACKS_SINCE;
 use kv_protocol::slots::{FIRST_SHARD, Standing};
-use raft_core::replica::ReadPoint;
 
 use audit::{Audit, Finding};
 use horizon::Horizon;
@@ -98,6 +99,7 @@ pub(crate) struct Archiver {
     config: Arc<Config>,
     space: Arc<Space>,
     group: Arc<Group>,
+    shards: Arc<Shards>,
     reporter: Arc<StatusReporter>,
     sharing: Arc<Sharing>,
     bucket: Bucket,
@@ -127,6 +129,7 @@ impl Archiver {
         config: &Arc<Config>,
         space: &Arc<Space>,
         group: &Arc<Group>,
+        shards: &Arc<Shards>,
         reporter: &Arc<StatusReporter>,
         sharing: &Arc<Sharing>,
         bucket: Bucket,
@@ -135,6 +138,7 @@ impl Archiver {
             config: Arc::clone(config),
             space: Arc::clone(space),
             group: Arc::clone(group),
+            shards: Arc::clone(shards),
             reporter: Arc::clone(reporter),
             sharing: Arc::clone(sharing),
             bucket: bucket.counted_in(&group.store.budget),
@@ -306,27 +310,12 @@ impl Archiver {
             self.observe_date(progress);
         }
         // It is asked for after the position is known, so it is not before that position.
-        let point = self.read_point();
-        let known = point.as_ref().ok().copied();
+        let confirmed = self.confirm_time();
+        let known = confirmed.as_ref().ok().copied();
         if known.is_some() || progress.position.is_some_and(|position| position.is_own) {
-            let until_ms = known.map_or(0, earliest_ms);
-            offload(|| self.upload_log(progress, until_ms))?;
+            offload(|| self.upload_log(progress, known.unwrap_or(0)))?;
         }
-        point.map(drop)
-    }
-
-    /// Waits until this node has applied all acknowledged writes. The stamp is the leader's clock.
-    fn read_point(&self) -> io::Result<ReadPoint> {
-        let deadline = self.group.call_deadline(LOOK_PERIOD);
-        let problem = loop {
-            match self.group.replica().read_point(deadline) {
-                Ok(point) if point.stamp > 0 => return Ok(point),
-                Ok(_) if time::now() + PAUSE < deadline => time::sleep(PAUSE),
-                Ok(_) => break "the leader has not set the clock of the cluster".to_owned(),
-                Err(error) => break format!("no leader confirms the log: {error}"),
-            }
-        };
-        Err(io::Error::new(NO_LEADER, problem))
+        confirmed.map(drop)
     }
 
     /// Begins the next task beside the log, if one is due.
@@ -450,11 +439,6 @@ impl Archiver {
         let complete_ms = if progress.is_restorable() { progress.complete_ms } else { 0 };
         self.reporter.set_archive(status, complete_ms, able_until);
     }
-}
-
-/// A time by the leader's clock that is not after the moment at which a point was asked for.
-fn earliest_ms(point: ReadPoint) -> u64 {
-    point.stamp.saturating_sub(time::now().saturating_duration_since(point.asked).as_millis() as u64)
 }
 
 /// Whether the first member uploads. An able follower comes before the leader, and the present

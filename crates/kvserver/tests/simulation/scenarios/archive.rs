@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_archive::format::{Kind, Name};
 
@@ -10,7 +11,7 @@ use crate::archive::{await_moment, date_ms, newest_status, restored};
 use crate::client::Client;
 use crate::cluster::{Cluster, Layout};
 use crate::machine::Machine;
-use crate::simulate::{SETTLE_TIME, within};
+use crate::simulate::{SETTLE_TIME, concurrently, within};
 use crate::trace;
 
 /// What the manual promises.
@@ -79,6 +80,42 @@ fn the_archive_stays_current_when_its_writer_dies_or_loses_the_bucket() {
         assert!(cluster.archive().objects().len() <= objects + 1, "{:?}", cluster.archive().objects());
         assert_eq!(newest_status(cluster, 0).gaps, 0);
     });
+}
+
+/// A gap may follow any upload, and then no later object brings these writes.
+#[test]
+fn the_last_moment_of_an_upload_has_the_writes_that_were_in_flight() {
+    const TTL_MS: u64 = 1 << 40;
+    const SYNC_TIME: Duration = Duration::from_millis(70);
+    for (shards, nodes) in [(1, 1), (2, 3)] {
+        super::scenario(Layout { shards, nodes, archives: true, ..Layout::default() }, |cluster| {
+            await_moment(cluster, date_ms());
+            cluster.members(0).iter().for_each(|it| it.disk().set_sync_latency(SYNC_TIME, SYNC_TIME));
+            let failures = trace::count("an upload may lack writes in flight");
+            let (times, moments) = (Spin::new(Vec::new()), Spin::new(Vec::new()));
+            concurrently(2, |role| {
+                let mut client = cluster.leader(0).connect();
+                while moments.lock(|all| all.len()) < 3 {
+                    if role == 0 {
+                        let reply = client.call(&format!(
+                            "MULTI\nAPPEND key x\nPEXPIRE key {TTL_MS}\nPEXPIRETIME key\nEXEC"
+                        ));
+                        times.lock(|all| all.push(reply.items()[2].number() as u64 - TTL_MS));
+                    } else {
+                        await_moment(cluster, date_ms());
+                        let end_ms = (0..shards).map(|it| newest_status(cluster, it).until_ms).min().unwrap();
+                        let writes = value_at(cluster, end_ms).unwrap().len();
+                        moments.lock(|all| all.push((end_ms, writes)));
+                    }
+                }
+            });
+            let times = times.lock(std::mem::take);
+            for (end_ms, writes) in moments.lock(std::mem::take) {
+                assert_eq!(writes, times.partition_point(|time_ms| *time_ms <= end_ms), "at {end_ms}");
+            }
+            assert_eq!(trace::count("an upload may lack writes in flight"), failures);
+        });
+    }
 }
 
 #[test]
