@@ -24,6 +24,9 @@ use crate::objects::{Fetched, check_with, fetch, if_whole, members, read_log};
 /// Two writers of one history date the same entry no further apart than this.
 const DISAGREEMENT_MS: u64 = 5000;
 
+/// A writer that leaves a fork begins its branch within this time of its last upload.
+const NEXT_UPLOAD_MS: u64 = 4000;
+
 /// The most objects before an overlap in which a fork is sought.
 const MAX_HIDDEN: usize = 16;
 
@@ -76,7 +79,7 @@ pub fn rivals(bucket: &Bucket, shard: &Shard) -> io::Result<Vec<[Timeline; 2]>> 
                 match next_after_fork(bucket, shard, *one)? {
                     None => found.push(pair),
                     // An operator has removed the history that has overlapped the other one.
-                    Some(next) if shard.objects_of(next).is_empty() => {}
+                    Some(next) if is_discarded(bucket, shard, next)? => {}
                     Some(_) => former.push(pair),
                 }
             }
@@ -89,9 +92,31 @@ pub fn rivals(bucket: &Bucket, shard: &Shard) -> io::Result<Vec<[Timeline; 2]>> 
 /// The writers of a fork leave their timeline one after the other. If the timeline with this `end`
 /// has a fork, returns the branch in which its last writer has gone on.
 fn next_after_fork(bucket: &Bucket, shard: &Shard, end: Name) -> io::Result<Option<Timeline>> {
-    let is_later = |it: &&Timeline| it.home() == end.timeline.home() && it.began_ms >= end.time_ms;
-    let Some(next) = shard.branches.iter().find(is_later) else { return Ok(None) };
+    let times = end.time_ms..end.time_ms.saturating_add(NEXT_UPLOAD_MS);
+    let is_next = |it: &&Timeline| it.home() == end.timeline.home() && times.contains(&it.began_ms);
+    let [next] = Vec::from_iter(shard.branches.iter().filter(is_next))[..] else { return Ok(None) };
     Ok(fork(bucket, shard.objects_of(end.timeline), |_| true)?.map(|_| *next))
+}
+
+/// A branch also has no objects if its writer has failed at once, so only a note proves this.
+fn is_discarded(bucket: &Bucket, shard: &Shard, branch: Timeline) -> io::Result<bool> {
+    let note = branch.discard_note();
+    Ok(shard.objects_of(branch).is_empty()
+        && bucket.list_after(&branch.folder(), "", 2)?.iter().any(|it| it.name == note))
+}
+
+/// Records that an operator removes a timeline, if that ends a rivalry after a fork. It does not if
+/// a later timeline may continue the same history.
+///
+/// # Errors
+/// The bucket fails.
+pub fn note_discard(bucket: &Bucket, shard: &Shard, timeline: Timeline) -> io::Result<()> {
+    let is_last = shard.objects.iter().all(|it| it.name.timeline.began_ms <= timeline.began_ms);
+    let is_forked = |own: Timeline| shard.forks.iter().any(|(it, _)| *it == own);
+    if is_last && shard.rivals.iter().any(|[one, other]| is_forked(*one) && *other != timeline) {
+        bucket.put(&timeline.discard_note(), b"")?;
+    }
+    Ok(())
 }
 
 /// Whether two timelines have different histories.

@@ -5,6 +5,7 @@
 //!   CLUSTER/SHARD/BEGAN-GROUP/log/FIRST-LAST-TIME[.flush]   committed entries
 //!   CLUSTER/SHARD/BEGAN-GROUP/log/LAST-pack-FIRST-PAUSE-TIME   log objects: see `pack`
 //!   CLUSTER/SHARD/BEGAN-GROUP/branch                        empty: see [`Timeline::branch_note`]
+//!   CLUSTER/SHARD/BEGAN-GROUP/discarded                     empty: see [`Timeline::discard_note`]
 //! ```
 //!
 //! `CLUSTER` and `GROUP` have 16 hexadecimal digits, indices 20 decimal ones, and times 13: they
@@ -163,6 +164,12 @@ impl Timeline {
     /// of its group have entries that its history lacks. Release 0.4.0 ignores the object.
     pub fn branch_note(&self) -> String {
         self.folder() + "branch"
+    }
+
+    /// The name of the object which says that an operator has removed the history of this branch.
+    /// Release 0.4.0 ignores the object.
+    pub fn discard_note(&self) -> String {
+        self.folder() + "discarded"
     }
 
     /// The inverse of [`Timeline::branch_note`].

@@ -75,6 +75,12 @@ impl Prune {
             let checked = parts.iter().try_for_each(|part| part.check(&reader.bucket).map(drop));
             checked.map_err(|error| CtlError::Start(format!("not all objects would be removed: {error}")))?;
         } else {
+            // The note comes first, because the writer looks for it when the objects are gone.
+            if let Some(id) = &self.timeline {
+                let timeline = reader.timeline(id).map_err(CtlError::Start)?;
+                branches::note_discard(&reader.bucket, &reader.shards[&timeline.shard], timeline)
+                    .map_err(|error| CtlError::Start(format!("nothing is removed: {error}")))?;
+            }
             let removed = retention::remove(&reader.bucket, &parts, || false);
             removed.map_err(|error| CtlError::Start(format!("not all objects are removed: {error}")))?;
         }

@@ -6,6 +6,9 @@ use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
 use fiber_runtime::time;
+use kv_archive::bucket::{Bucket, Location};
+use kv_archive::listing::Scope;
+use kv_archive::reader::Reader;
 use kvserver::internal::ArchiveStatus;
 use kvserver::internal::sim;
 use tempfile::TempDir;
@@ -32,6 +35,11 @@ impl Archive {
 
     pub(crate) fn path(&self) -> PathBuf {
         self.0.path().join("objects")
+    }
+
+    pub(crate) fn reader(&self) -> Reader {
+        let bucket = Bucket::open(&Location::Directory(self.path())).unwrap();
+        Reader::open(&bucket, None, &Scope::Whole, &mut |_| {}).unwrap()
     }
 
     /// The names of all objects, in order.
