@@ -150,7 +150,7 @@ fn a_node_and_a_copy_that_both_have_restarted_keep_a_timeline_each_and_report_it
                 std::fs::remove_file(cluster.archive().path().join(name)).unwrap();
             }
             let (shard, staging) = (&reader.shards[&0], reader.timeline(&staging).unwrap());
-            // Without the note of `prune`, an empty branch may be that of an original that has failed.
+            // Without the note of `prune`, an empty branch may be that of a failed original.
             let has_other_rivals = shard.rivals.iter().any(|pair| !pair.contains(&staging));
             assert_eq!(latest(cluster, None).is_err(), has_other_rivals);
             kv_archive::branches::note_discard(&reader.bucket, shard, staging).unwrap();
