@@ -272,7 +272,7 @@ impl Fresh {
         self.batch.push_large(revision, key, deadline, value, bytes);
     }
 
-    fn note_changed(&mut self, revision: u64, key: &[u8]) {
+    pub(crate) fn note_changed(&mut self, revision: u64, key: &[u8]) {
         self.batch.push(revision, Kind::Changed, key, 0, &[]);
     }
 

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use fiber_runtime::sync::Spin;
 
 /// A node notes the hash at the multiples of this index, unless it skips a version of a value
-/// there: see [`edit_run`](super::edit_run).
+/// there: see [`edit_run`](super::edit_run) and `machine/transients.rs`.
 pub(crate) const STEP: u64 = 64;
 /// No node skips one at the multiples of this index.
 const LONG_STEP: u64 = 16 * STEP;
@@ -50,6 +50,6 @@ impl Hashes {
 }
 
 /// Whether all nodes note the hash at one of these indices.
-pub(super) fn is_compared(indices: std::ops::Range<u64>) -> bool {
+pub(crate) fn is_compared(indices: std::ops::Range<u64>) -> bool {
     indices.start.next_multiple_of(LONG_STEP) < indices.end
 }

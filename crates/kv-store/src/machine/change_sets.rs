@@ -29,11 +29,13 @@ pub(super) struct Storing<'a> {
     skipped: usize,
     /// See [`KvMachine::write_key`]. Old entries do not.
     notes_vanishing: bool,
+    /// The change that will remove a [transient](super::transients) key.
+    transient: Option<Changed<'a>>,
 }
 
 impl Storing<'_> {
     pub(super) fn new(set: &ChangeSet, last: u64, notes_vanishing: bool) -> Storing<'_> {
-        Storing { set, last, skips_until: 0, keys: 0, skipped: 0, notes_vanishing }
+        Storing { set, last, skips_until: 0, keys: 0, skipped: 0, notes_vanishing, transient: None }
     }
 }
 
@@ -185,17 +187,33 @@ impl KvMachine {
             storing.skipped += 1;
             return self.skip_edit(change);
         }
-        self.write_change(change, storing.notes_vanishing);
+        self.write_change(storing, change);
     }
 
     #[inline(never)]
-    fn write_change(&mut self, change: Changed<'_>, notes_vanishing: bool) {
+    fn write_change(&mut self, storing: &mut Storing<'_>, change: Changed<'_>) {
         let (index, database, key) = (change.index(), change.database(), change.hashed_key());
         // The first call is compiled for a short string, and lacks all that other values need.
-        match change.short() {
-            Some(value) => self.write_key(index, database, key, Some(value), notes_vanishing),
-            None => self.write_key(index, database, key, change.value(&mut None), notes_vanishing),
+        if let Some(value) = change.short() {
+            return self.write_key(index, database, key, Some(value), storing.notes_vanishing);
         }
+        let mut own = None;
+        let value = change.value(&mut own);
+        match (&value, storing.transient) {
+            (Some(value), None) if value.kind.is_some() && !change.is_edit() => {
+                storing.transient = self.removal_of_transient((storing.set, storing.last), change, value);
+                if let Some(removal) = storing.transient {
+                    storing.skips_until = storing.skips_until.max(removal.index());
+                    return self.report_transient(change);
+                }
+            }
+            (None, Some(removal)) if removal.index() == index && removal.order() == change.order() => {
+                storing.transient = None;
+                return self.report_transient(change);
+            }
+            _ => {}
+        }
+        self.write_key(index, database, key, value, storing.notes_vanishing);
     }
 
     #[cold]

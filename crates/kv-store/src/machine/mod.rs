@@ -18,6 +18,7 @@ mod publication;
 mod replay;
 mod restore;
 mod shard;
+mod transients;
 mod writes;
 
 // Its parts, which do not know it.

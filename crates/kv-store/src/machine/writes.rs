@@ -134,17 +134,23 @@ impl KvMachine {
     #[inline(never)]
     pub(super) fn put_tombstone(&mut self, index: u64, database: u8, hashed: HashedKey<'_>, written: u64) {
         let key = hashed.bytes;
+        self.put(database, hashed, &Held { revision: index, string: None }, Due::default());
+        self.note_removal(index, database, key, written);
+        self.tombstones.push(Tombstone { database, key: key.into(), hash: hashed.hash, revision: index });
+        self.revision = index;
+    }
+
+    /// Notes for watches and for `WATCH` that a key is gone which entry `written` has set.
+    #[inline(always)]
+    pub(super) fn note_removal(&mut self, index: u64, database: u8, key: &[u8], written: u64) {
         if database == 0 && !self.shard.is_foreign(key) {
             self.fresh.note_removed(index, key);
         }
-        self.put(database, hashed, &Held { revision: index, string: None }, Due::default());
         // Nodes of the first release, whose logs have no time, do not have the table.
         if self.time > 0 {
             self.contents.removals.note_key(database, key, index);
             self.contents.departed.note(database, key, written);
         }
-        self.tombstones.push(Tombstone { database, key: key.into(), hash: hashed.hash, revision: index });
-        self.revision = index;
     }
 
     /// Replaces what a key holds by a version that is [`due`](HeldValue::due) then. Takes the old
@@ -192,7 +198,7 @@ impl KvMachine {
     }
 
     #[inline(always)]
-    fn report_change(&mut self, index: u64, database: u8, key: &[u8]) {
+    pub(super) fn report_change(&mut self, index: u64, database: u8, key: &[u8]) {
         if is_hidden(database, key) {
             self.has_changed_users |= key == USERS;
             self.note_reserved(key);

@@ -274,6 +274,74 @@ fn a_leader_edits_in_place_and_stores_what_it_has_executed() {
 }
 
 #[test]
+fn the_store_does_not_get_a_queue_that_the_next_entry_empties() {
+    for (push, pop) in [("LPUSH", "RPOP"), ("ZADD", "ZPOPMIN")] {
+        let mut leader = Leader::default();
+        let lines = (0..50).flat_map(|it| [format!("{push} q{it} 1 a"), format!("{pop} q{it} 2")]);
+        leader.execute(START, lines.map(|line| (single(&line), true)));
+        for _ in 0..100 {
+            leader.commit_next();
+        }
+        assert_eq!(leader.machine.summary().revision, 100);
+        assert_eq!(leader.machine.summary().versions, 0, "{push}");
+    }
+}
+
+/// The reference stores each entry alone, so it has no transient keys.
+#[test]
+fn transient_keys_leave_the_same_state_history_and_verdicts_as_stored_ones() {
+    const TRANSACTIONS: &str = "LPUSH a x|LPUSH a x|LPUSH a x|RPOP a|RPOP a|RPOP a|DEL a|DEL a b|RPOP b|\
+        RPOPLPUSH a b|RENAME b a|ZADD b 1 x|ZPOPMIN b|SET a x PX 2|LPUSH a x;PEXPIRE a 2|MOVE a 1|SWAPDB 0 1|\
+        LPUSH a x;LPUSH b x|RPOP a;FLUSHDB|DEL a;LPUSH a x|FLUSHALL;LPUSH a x|PERSIST a";
+    let transactions = Vec::from_iter(TRANSACTIONS.split('|').map(|lines| {
+        let calls = lines.split(';').flat_map(|line| single(line).calls().to_vec()).collect();
+        Program::Transaction { watched: Vec::new(), calls }
+    }));
+    let mut random = SplitMix64::new(72);
+    let mut leader = Leader::default();
+    let mut follower = KvMachine::new();
+    let mut reference = Driver::new();
+    for machine in [&leader.machine, &follower, &reference.machine] {
+        machine.store().apply_events.want();
+        machine.store().apply_events.caches.store(1, Ordering::SeqCst);
+    }
+    for time in START..START + 1500 {
+        let choose = |_| (transactions[random.below(transactions.len() as u64) as usize].clone(), true);
+        leader.execute(time, (0..8).map(choose));
+        let since = leader.committed;
+        for _ in 0..leader.log.len() - random.below(4) as usize {
+            let (id, Executed { entry, .. }) = leader.commit_next();
+            follower.try_apply(id, entry.clone()).unwrap();
+            reference.apply(entry);
+        }
+        let last = leader.committed;
+        let [expected, others @ ..] =
+            [&mut reference.machine, &mut leader.machine, &mut follower].map(|it| {
+                let seen = seen(it, since, last);
+                let verdicts = |at| [b"a", b"b"].map(|key| it.contents.departed.verdict(0, key, at));
+                (seen, Vec::from_iter((since..=last).map(verdicts)))
+            });
+        others.iter().for_each(|other| assert_eq!(*other, expected, "entries {since} to {last}"));
+    }
+}
+
+#[test]
+fn a_transient_key_falsifies_no_hash_and_hides_none_that_all_nodes_note() {
+    let mut leader = Leader::default();
+    let mut reference = Driver::new();
+    // Each even entry creates the key.
+    leader.execute(START, ["RPOP a", "LPUSH a x"].repeat(515).into_iter().map(|line| (single(line), true)));
+    while !leader.log.is_empty() {
+        reference.apply(leader.commit_next().1.entry);
+    }
+    for index in 1..=1024 {
+        let hash = leader.machine.store().hash_at(index);
+        assert!(hash.is_none() || hash == reference.machine.store().hash_at(index), "{index}");
+    }
+    assert!(leader.machine.store().hash_at(1024).is_some());
+}
+
+#[test]
 fn a_long_set_of_strings_is_published_in_parts_of_whole_entries() {
     let cases: [(&str, usize, &[u64]); 4] = [
         ("SET a", 99, &[0, 128, 256]),
