@@ -8,7 +8,7 @@ use kv_config::Config;
 use kv_config::stored::{MEMORY_SETTING, POLICY_SETTING};
 use kv_node::forward::barrier::ReadBarrier;
 use kv_node::group::{Answer, Forwarding, Group, RequestOptions};
-use kv_node::shards::{Port, Shards};
+use kv_node::shards::{self, Port, Shards};
 use kv_protocol::command::since::RESERVED_SINCE;
 use kv_protocol::command::{Call, Error, Program};
 use kv_store::keyspace::{RESERVED_DATABASE, reserved};
@@ -60,9 +60,7 @@ impl StoredSettings {
         if settings.iter().any(|(name, _)| [MEMORY_SETTING, POLICY_SETTING].contains(name)) {
             // The leader follows them from its next write on. This one changes nothing. If it
             // fails, the executor notices them when it is idle.
-            let words = vec![Bytes::from("DEL"), reserved::key(reserved::SETTING, b"")];
-            let nothing = Program::Single(Call { database: RESERVED_DATABASE, words });
-            let _ = self.run_program(nothing, deadline);
+            let _ = self.run_program(shards::write_without_effect(), deadline);
         }
         self.barrier.await_own_state(deadline);
         Ok(true)

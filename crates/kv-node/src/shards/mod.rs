@@ -72,7 +72,7 @@ use kv_process::net::attempts::Attempts;
 use kv_process::runtime::spawn_for;
 use kv_protocol::command::{Call, Error, Program, Reply};
 use kv_protocol::slots::{Move, Routes, ShardId};
-use kv_store::keyspace::RESERVED_DATABASE;
+use kv_store::keyspace::{RESERVED_DATABASE, reserved};
 use serde::{Deserialize, Serialize};
 
 use crate::forward::forwarder::Destination;
@@ -222,6 +222,12 @@ impl Shards {
 pub fn command(name: &'static str, arguments: impl IntoIterator<Item = Bytes>) -> Program {
     let words = [Bytes::from(name)].into_iter().chain(arguments).collect();
     Program::Single(Call { database: RESERVED_DATABASE, words })
+}
+
+/// A write that removes a key which never exists. The leader answers it after all that it has
+/// executed.
+pub fn write_without_effect() -> Program {
+    command("DEL", [reserved::key(reserved::SETTING, b"")])
 }
 
 pub fn word(number: impl Into<u64>) -> Bytes {

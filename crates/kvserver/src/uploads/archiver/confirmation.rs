@@ -6,7 +6,6 @@ use std::time::Duration;
 use fiber_runtime::time;
 use kv_node::group::{Forwarding, RequestOptions};
 use kv_node::shards;
-use kv_protocol::command::reserved;
 use raft_core::replica::ReadPoint;
 
 use super::{Archiver, LOOK_PERIOD, NO_LEADER, PAUSE};
@@ -29,13 +28,11 @@ impl Archiver {
         Ok(until_ms.min(earliest_ms(self.read_point()?)))
     }
 
-    /// Sends a write without an effect. The leader answers it after all that it has executed.
     fn await_writes_in_flight(&self) {
-        let nothing = shards::command("DEL", [reserved::key(reserved::REPLY, b"")]);
         let deadline = self.group.call_deadline(FLIGHT_TIMEOUT);
         let options =
             RequestOptions { forwarding: Forwarding::ThroughOthers, ..RequestOptions::until(deadline) };
-        if let Err(error) = self.shards.run_here(nothing, options) {
+        if let Err(error) = self.shards.run_here(shards::write_without_effect(), options) {
             tracing::debug!(
                 target: "kvserver::admin::archiver::confirmation",
                 %error,
