@@ -8,6 +8,9 @@
 //!
 //! Two members of one cluster may overlap in the same ways, but their entries are equal.
 //!
+//! The writers of a fork leave it for a branch each. One may fail before that, so the fork is
+//! *open* until an operator removes a branch.
+//!
 //! Two copies that upload as many entries in the same millisecond use one name, so one object
 //! replaces the other. That leaves no overlap, and only the [`Seams`] show it.
 
@@ -23,9 +26,6 @@ use crate::objects::{Fetched, check_with, fetch, if_whole, members, read_log};
 
 /// Two writers of one history date the same entry no further apart than this.
 const DISAGREEMENT_MS: u64 = 5000;
-
-/// A writer that leaves a fork begins its branch within this time of its last upload.
-const NEXT_UPLOAD_MS: u64 = 4000;
 
 /// The most objects before an overlap in which a fork is sought.
 const MAX_HIDDEN: usize = 16;
@@ -68,53 +68,60 @@ impl Seams {
 /// # Errors
 /// The bucket fails.
 pub fn rivals(bucket: &Bucket, shard: &Shard) -> io::Result<Vec<[Timeline; 2]>> {
-    let ends = Vec::from_iter(shard.timelines().filter_map(end_of));
+    let timelines = Vec::from_iter(shard.timelines());
     let mut found = Vec::new();
-    let mut former = Vec::new();
-    for (position, one) in ends.iter().enumerate() {
-        for other in &ends[position + 1..] {
-            let pair = [one.timeline, other.timeline];
-            let overlaps = pair[0].began_ms.max(pair[1].began_ms) < one.time_ms.min(other.time_ms);
-            if overlaps && pair[0].home() == pair[1].home() && differ(bucket, shard, pair)? {
-                match next_after_fork(bucket, shard, *one)? {
-                    None => found.push(pair),
-                    // An operator has removed the history that has overlapped the other one.
-                    Some(next) if is_discarded(bucket, shard, next)? => {}
-                    Some(_) => former.push(pair),
-                }
+    let mut forked = Vec::new();
+    for (position, objects) in timelines.iter().enumerate() {
+        let Some(end) = end_of(objects) else { continue };
+        // The shorter history of a fork may have lasted longer.
+        let latest_ms = logs(objects).map(|it| it.time_ms).fold(end.time_ms, u64::max);
+        for other in timelines[position + 1..].iter().copied().filter_map(end_of) {
+            let pair = [end.timeline, other.timeline];
+            let overlaps =
+                |until_ms: u64| pair[0].began_ms.max(pair[1].began_ms) < until_ms.min(other.time_ms);
+            if !(overlaps(latest_ms) && pair[0].home() == pair[1].home() && differ(bucket, shard, pair)?) {
+                continue;
+            }
+            match fork(bucket, objects, |_| true)? {
+                None if overlaps(end.time_ms) => found.push(pair),
+                Some(_) if !is_resolved(bucket, end.timeline)? => forked.push(pair),
+                _ => {}
             }
         }
     }
-    found.append(&mut former);
+    found.append(&mut forked);
     Ok(found)
 }
 
-/// The writers of a fork leave their timeline one after the other. If the timeline with this `end`
-/// has a fork, returns the branch in which its last writer has gone on.
-fn next_after_fork(bucket: &Bucket, shard: &Shard, end: Name) -> io::Result<Option<Timeline>> {
-    let times = end.time_ms..end.time_ms.saturating_add(NEXT_UPLOAD_MS);
-    let is_next = |it: &&Timeline| it.home() == end.timeline.home() && times.contains(&it.began_ms);
-    let [next] = Vec::from_iter(shard.branches.iter().filter(is_next))[..] else { return Ok(None) };
-    Ok(fork(bucket, shard.objects_of(end.timeline), |_| true)?.map(|_| *next))
+/// Whether an operator has removed one history of the fork in a timeline. A branch also has no
+/// objects if its writer has failed at once, so only a note proves this.
+pub(crate) fn is_resolved(bucket: &Bucket, timeline: Timeline) -> io::Result<bool> {
+    Ok(!bucket.list_after(&timeline.discard_note(), "", 1)?.is_empty())
 }
 
-/// A branch also has no objects if its writer has failed at once, so only a note proves this.
-fn is_discarded(bucket: &Bucket, shard: &Shard, branch: Timeline) -> io::Result<bool> {
-    let note = branch.discard_note();
-    Ok(shard.objects_of(branch).is_empty()
-        && bucket.list_after(&branch.folder(), "", 2)?.iter().any(|it| it.name == note))
+/// Returns the timeline whose open fork is resolved by the removal of `timeline`.
+fn open_fork_before(shard: &Shard, timeline: Timeline) -> Option<Timeline> {
+    let is_earlier = |it: &Timeline| it.home() == timeline.home() && it.began_ms < timeline.began_ms;
+    shard.open_forks.iter().copied().filter(is_earlier).max()
 }
 
-/// Records that an operator removes a timeline, if that ends a rivalry after a fork. It does not if
-/// a later timeline may continue the same history.
+/// Returns the timelines after an open fork that may have the same history as `timeline`. If they
+/// have, they must be removed with it: otherwise a restore takes them for the chosen history.
+pub fn possible_relatives(shard: &Shard, timeline: Timeline) -> Vec<Timeline> {
+    let Some(forked) = open_fork_before(shard, timeline) else { return Vec::new() };
+    let is_rival = |other| shard.rivals.iter().any(|pair| pair.contains(&timeline) && pair.contains(&other));
+    let all = shard.timelines().map(|objects| objects[0].name.timeline);
+    let later = all.filter(|it| it.home() == forked.home() && it.began_ms > forked.began_ms);
+    later.filter(|it| *it != timeline && !is_rival(*it)).collect()
+}
+
+/// Records that an operator removes a timeline, if that resolves a fork.
 ///
 /// # Errors
 /// The bucket fails.
 pub fn note_discard(bucket: &Bucket, shard: &Shard, timeline: Timeline) -> io::Result<()> {
-    let is_last = shard.objects.iter().all(|it| it.name.timeline.began_ms <= timeline.began_ms);
-    let is_forked = |own: Timeline| shard.forks.iter().any(|(it, _)| *it == own);
-    if is_last && shard.rivals.iter().any(|[one, other]| is_forked(*one) && *other != timeline) {
-        bucket.put(&timeline.discard_note(), b"")?;
+    if let Some(forked) = open_fork_before(shard, timeline) {
+        bucket.put(&forked.discard_note(), b"")?;
     }
     Ok(())
 }

@@ -51,6 +51,8 @@ pub struct Shard {
     pub rivals: Vec<[Timeline; 2]>,
     /// The timelines whose ranges end at a [`fork`](crate::branches::fork).
     pub(crate) forks: Vec<(Timeline, Index)>,
+    /// Those of them that have no [note](Timeline::discard_note).
+    pub(crate) open_forks: Vec<Timeline>,
 }
 
 /// Bases and log objects of one timeline, between which no entry is missing.

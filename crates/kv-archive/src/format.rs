@@ -166,8 +166,8 @@ impl Timeline {
         self.folder() + "branch"
     }
 
-    /// The name of the object which says that an operator has removed the history of this branch.
-    /// Release 0.4.0 ignores the object.
+    /// The name of the object which says that an operator has removed one history of the fork in
+    /// this timeline. Release 0.4.0 ignores the object.
     pub fn discard_note(&self) -> String {
         self.folder() + "discarded"
     }

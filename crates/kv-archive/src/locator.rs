@@ -120,7 +120,9 @@ impl<'a> Locator<'a> {
         // A timeline with a fork ends with the entries that both histories have.
         let is_forked = |timeline: Timeline| self.shard.forks.iter().any(|(it, _)| *it == timeline);
         let hides_writes = |branch: Timeline| own().any(|it| it.began_ms < branch.began_ms && !is_forked(it));
-        if own().filter(|it| self.shard.branches.contains(it)).any(hides_writes) {
+        let is_before = |it: &Timeline| it.group == newest.group && it.began_ms < newest.began_ms;
+        let follows_open_fork = self.shard.open_forks.iter().any(|it| is_before(it) && self.counts(*it));
+        if follows_open_fork || own().filter(|it| self.shard.branches.contains(it)).any(hides_writes) {
             return Err(
                 self.choose("a last write", self.all().filter(|it| it.timeline().group == newest.group))
             );

@@ -286,6 +286,9 @@ fn find_copies(bucket: &Bucket, shard: &mut Shard) -> io::Result<()> {
             shard.objects.extend(members(bucket, object).collect::<io::Result<Vec<_>>>()?);
         }
         shard.end_at_fork(timeline, index);
+        if !branches::is_resolved(bucket, timeline)? {
+            shard.open_forks.push(timeline);
+        }
     }
     shard.rivals = branches::rivals(bucket, shard)?;
     Ok(())

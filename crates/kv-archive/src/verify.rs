@@ -91,8 +91,11 @@ impl Check<'_> {
     /// Reports each object that is damaged, missing, or no continuation of the one before it.
     fn timeline(&mut self, objects: &[Stored]) -> io::Result<()> {
         let bucket = &self.reader.bucket;
-        let (bases, logs): (Vec<Stored>, Vec<Stored>) =
-            objects.iter().partition(|it| it.name.kind == Kind::Base);
+        let timeline = objects[0].name.timeline;
+        let fork = self.shard.forks.iter().find(|it| it.0 == timeline).map(|(_, index)| *index);
+        // No restore reads the objects after a fork, and they contradict each other.
+        let common = objects.iter().filter(|it| fork.is_none_or(|index| it.name.last <= index));
+        let (bases, logs): (Vec<Stored>, Vec<Stored>) = common.partition(|it| it.name.kind == Kind::Base);
         self.furthest = None;
         self.packed = 0;
         self.links = bases.iter().map(|base| (base.name.last, None)).collect();
@@ -120,7 +123,7 @@ impl Check<'_> {
             let link = self.reader.base(&base, &mut progress, |_| Ok(()));
             self.conclude(base, link.and_then(|link| compare(base.name, Some(link), expected)))?;
         }
-        if let Some((timeline, index)) = self.shard.forks.iter().find(|it| it.0 == objects[0].name.timeline) {
+        if let Some(index) = fork.filter(|_| self.shard.open_forks.contains(&timeline)) {
             let id = timeline.id();
             let problem =
                 format!("a node and a copy of it have both continued timeline {id} after revision {index}");
@@ -224,8 +227,8 @@ impl Check<'_> {
 }
 
 fn first_name(bucket: &Bucket, prefix: &str) -> io::Result<Option<Name>> {
-    // One of them may be the note of a branch.
-    Ok(bucket.list_after(prefix, "", 2)?.iter().find_map(|it| Name::parse(&it.name)))
+    // Two of them may be notes.
+    Ok(bucket.list_after(prefix, "", 3)?.iter().find_map(|it| Name::parse(&it.name)))
 }
 
 fn compare(name: Name, own: Option<Link>, expected: Option<Link>) -> io::Result<()> {

@@ -1,5 +1,6 @@
 //! Made-up archives. Their bases are only names, because nothing here replays them.
 
+mod forks;
 mod size;
 
 use std::fmt::Write as _;

@@ -36,7 +36,8 @@ pub(crate) struct Prune {
     /// Remove all objects of this timeline, and no others. Its node must be stopped
     #[arg(long, value_name = "ID", conflicts_with = "retention")]
     timeline: Option<String>,
-    /// Remove the timeline also if it has older moments than all others
+    /// Remove the timeline also if it has the oldest moments, or if another one may have its
+    /// history
     #[arg(long, requires = "timeline")]
     force: bool,
     /// The cluster to prune, if the archive has several
@@ -144,6 +145,14 @@ fn of_timeline(
             "timeline {id} has the oldest moments, from {} on, which may be those of the original. When they are no \
              longer needed, add --force",
             shown(oldest.from_ms)
+        ));
+    }
+    let relatives = Vec::from_iter(branches::possible_relatives(shard, timeline).iter().map(Timeline::id));
+    if !relatives.is_empty() && !force {
+        return Err(format!(
+            "the node of timeline {id} may also have written {}. A restore trusts the timelines that remain, so remove \
+             all of that node, each with --force",
+            relatives.join(", ")
         ));
     }
     Ok(vec![Obsolete {

@@ -1,0 +1,104 @@
+//! A node and its copy have both continued a timeline, and each leaves it for a branch, or fails.
+
+use super::{Archive, timeline};
+use crate::branches::{note_discard, possible_relatives};
+use crate::format::Timeline;
+use crate::reader::Event;
+use crate::verify::{Totals, verify};
+
+impl Archive {
+    /// The last uploads into the first timeline have these seconds. The copy has more entries.
+    fn forked(original: u64, copy: u64) -> Archive {
+        let archive = Archive::new();
+        archive.write(timeline(1), &[(80, "a@79"), (102, "production@101"), (original, "more")]);
+        archive.write(timeline(1), &[(80, "a@79"), (103, "staging@101 more"), (copy, "more")]);
+        archive
+    }
+
+    /// Writes a branch from one second until another.
+    fn branch(&self, from: u64, until: u64, words: &str) -> Timeline {
+        let branch = timeline(from * 1000);
+        self.bucket.put(&branch.branch_note(), b"").unwrap();
+        self.write(branch, &[(from, "a@79"), (until, words)]);
+        branch
+    }
+
+    fn discard(&self, timeline: Timeline) {
+        let shard = &self.reader().shards[&0];
+        note_discard(&self.bucket, shard, timeline).unwrap();
+        shard.objects_of(timeline).iter().for_each(|it| self.bucket.delete(&it.name.to_string()).unwrap());
+    }
+
+    /// The timeline that `--at latest` restores.
+    fn latest(&self, timelines: &[Timeline]) -> Option<Timeline> {
+        let reader = self.reader();
+        let locator = reader.locator(0, timelines).unwrap();
+        locator.check_branches().and_then(|()| locator.latest()).ok().map(|it| it.range.timeline())
+    }
+
+    /// What `verify` reports, except for the made-up bases.
+    fn problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        let mut report = |event| match event {
+            Event::Damage(problem) if !problem.contains("/base/") => problems.push(problem),
+            _ => {}
+        };
+        verify(&self.reader(), &mut Totals::default(), &mut report).unwrap();
+        problems
+    }
+}
+
+#[test]
+fn the_only_branch_may_be_that_of_the_copy() {
+    for failure in [104, 106, 109] {
+        let archive = Archive::forked(failure, 105);
+        let copy = archive.branch(107, 130, "staging@120");
+        assert_eq!([archive.latest(&[]), archive.latest(&[copy])], [None, Some(copy)], "{failure}");
+    }
+}
+
+#[test]
+fn a_branch_is_a_rival_of_the_shorter_history_too() {
+    let archive = Archive::forked(115, 105);
+    archive.branch(107, 130, "staging@108");
+    archive.assert_refuses(110, "several timelines");
+}
+
+#[test]
+fn the_removal_of_a_branch_resolves_the_fork_whoever_has_left_first() {
+    for (original, copy) in [(104, 110), (110, 104), (104, 105)] {
+        for has_gap in [false, true] {
+            let archive = Archive::forked(original, copy);
+            let mut own = archive.branch(original + 2, 130, "production@120");
+            let staging = archive.branch(copy + 2, 130, "staging@120");
+            if has_gap {
+                own = timeline(140_000);
+                archive.write(own, &[(140, "a@79 production@120 more@135")]);
+            }
+            assert_eq!((archive.latest(&[]), archive.problems().is_empty()), (None, false));
+            archive.discard(staging);
+            assert_eq!((archive.latest(&[]), archive.problems()), (Some(own), vec![]), "{original}, {copy}");
+        }
+    }
+}
+
+#[test]
+fn only_a_rival_cannot_have_the_history_of_a_removed_branch() {
+    let archive = Archive::forked(104, 105);
+    let own = archive.branch(106, 130, "production@120");
+    let staging = archive.branch(107, 130, "staging@120");
+    let relatives = |timeline| possible_relatives(&archive.reader().shards[&0], timeline);
+    assert_eq!(relatives(staging), []);
+    let later = archive.branch(140, 150, "more@145");
+    assert_eq!([staging, later, timeline(1)].map(relatives), [vec![later], vec![own, staging], vec![]]);
+}
+
+#[test]
+fn a_removal_does_not_resolve_the_next_fork() {
+    let archive = Archive::forked(104, 105);
+    let own = archive.branch(106, 130, "production@120");
+    archive.discard(archive.branch(107, 118, "staging@110"));
+    archive.branch(106, 131, "other@120 more");
+    let next = archive.branch(133, 150, "other@120 more");
+    assert_eq!([archive.latest(&[]), archive.latest(&[own, next])], [None, None]);
+}
