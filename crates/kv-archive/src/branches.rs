@@ -8,8 +8,8 @@
 //!
 //! Two members of one cluster may overlap in the same ways, but their entries are equal.
 //!
-//! The writers of a fork leave it for a branch each. One may fail before that, so the fork is
-//! *open* until an operator removes a branch.
+//! The writers of a fork leave it for a branch each, but one may fail before that. So the timeline
+//! is a rival of its branches while the fork is *open*, which is until an operator resolves it.
 //!
 //! Two copies that upload as many entries in the same millisecond use one name, so one object
 //! replaces the other. That leaves no overlap, and only the [`Seams`] show it.
@@ -63,65 +63,86 @@ impl Seams {
 }
 
 /// Returns the pairs of timelines that one Raft group has written at the same time, with different
-/// entries. The pairs of which an operator should remove one come first.
+/// entries. After them come those of an open fork and a branch.
 ///
 /// # Errors
 /// The bucket fails.
 pub fn rivals(bucket: &Bucket, shard: &Shard) -> io::Result<Vec<[Timeline; 2]>> {
-    let timelines = Vec::from_iter(shard.timelines());
+    let ends = Vec::from_iter(shard.timelines().filter_map(end_of));
     let mut found = Vec::new();
     let mut forked = Vec::new();
-    for (position, objects) in timelines.iter().enumerate() {
-        let Some(end) = end_of(objects) else { continue };
-        // The shorter history of a fork may have lasted longer.
-        let latest_ms = logs(objects).map(|it| it.time_ms).fold(end.time_ms, u64::max);
-        for other in timelines[position + 1..].iter().copied().filter_map(end_of) {
-            let pair = [end.timeline, other.timeline];
-            let overlaps =
-                |until_ms: u64| pair[0].began_ms.max(pair[1].began_ms) < until_ms.min(other.time_ms);
-            if !(overlaps(latest_ms) && pair[0].home() == pair[1].home() && differ(bucket, shard, pair)?) {
-                continue;
+    for (position, one) in ends.iter().enumerate() {
+        let mut overlapping = Vec::new();
+        let mut others = Vec::new();
+        for other in ends[position + 1..].iter().filter(|it| it.timeline.home() == one.timeline.home()) {
+            let pair = [one.timeline, other.timeline];
+            let overlaps = pair[0].began_ms.max(pair[1].began_ms) < one.time_ms.min(other.time_ms);
+            if overlaps && differ(bucket, shard, pair)? {
+                overlapping.push(pair);
+            } else if shard.has_branch_between(pair) {
+                others.push(pair);
             }
-            match fork(bucket, objects, |_| true)? {
-                None if overlaps(end.time_ms) => found.push(pair),
-                Some(_) if !is_resolved(bucket, end.timeline)? => forked.push(pair),
-                _ => {}
-            }
+        }
+        if (overlapping.is_empty() && others.is_empty()) || is_resolved(bucket, one.timeline)? {
+            continue;
+        }
+        match fork(bucket, shard.objects_of(one.timeline), |_| true)? {
+            Some(_) => forked.extend([overlapping, others].concat()),
+            None => found.extend(overlapping),
         }
     }
     found.append(&mut forked);
     Ok(found)
 }
 
-/// Whether an operator has removed one history of the fork in a timeline. A branch also has no
-/// objects if its writer has failed at once, so only a note proves this.
-pub(crate) fn is_resolved(bucket: &Bucket, timeline: Timeline) -> io::Result<bool> {
-    Ok(!bucket.list_after(&timeline.discard_note(), "", 1)?.is_empty())
+/// Whether an operator has resolved the fork in a timeline.
+///
+/// # Errors
+/// The bucket fails.
+pub fn is_resolved(bucket: &Bucket, timeline: Timeline) -> io::Result<bool> {
+    Ok(!bucket.list_after(&timeline.resolution_note(), "", 1)?.is_empty())
 }
 
-/// Returns the timeline whose open fork is resolved by the removal of `timeline`.
-fn open_fork_before(shard: &Shard, timeline: Timeline) -> Option<Timeline> {
-    let is_earlier = |it: &Timeline| it.home() == timeline.home() && it.began_ms < timeline.began_ms;
-    shard.open_forks.iter().copied().filter(is_earlier).max()
-}
-
-/// Returns the timelines after an open fork that may have the same history as `timeline`. If they
-/// have, they must be removed with it: otherwise a restore takes them for the chosen history.
-pub fn possible_relatives(shard: &Shard, timeline: Timeline) -> Vec<Timeline> {
-    let Some(forked) = open_fork_before(shard, timeline) else { return Vec::new() };
-    let is_rival = |other| shard.rivals.iter().any(|pair| pair.contains(&timeline) && pair.contains(&other));
+/// Returns the timelines in which the writers of a fork may have gone on alone. If they begin their
+/// branches in the same millisecond, that is one more timeline with a fork.
+fn successors(shard: &Shard, forked: Timeline) -> impl Iterator<Item = Timeline> {
     let all = shard.timelines().map(|objects| objects[0].name.timeline);
-    let later = all.filter(|it| it.home() == forked.home() && it.began_ms > forked.began_ms);
-    later.filter(|it| *it != timeline && !is_rival(*it)).collect()
+    let unforked = all.filter(|own| shard.forks.iter().all(|(it, _)| it != own));
+    unforked.filter(move |it| it.home() == forked.home() && it.began_ms > forked.began_ms)
 }
 
-/// Records that an operator removes a timeline, if that resolves a fork.
+/// Records that an operator trusts the successors of a fork. It may be repeated.
+///
+/// # Errors
+/// The timeline has no fork or no successor, its successors are rivals, or the bucket fails.
+pub fn resolve(bucket: &Bucket, shard: &Shard, forked: Timeline) -> Result<(), String> {
+    let id = forked.id();
+    let later = Vec::from_iter(successors(shard, forked));
+    if shard.forks.iter().all(|(it, _)| *it != forked) {
+        return Err(format!("timeline {id} has no fork. `kvctl archive verify` names those that have one"));
+    } else if later.is_empty() {
+        return Err(format!("no timeline follows {id}. Start the original node first"));
+    } else if let Some(pair) = shard.rivals.iter().find(|[one, _]| later.contains(one)) {
+        return Err(explain(*pair));
+    }
+    bucket.put(&forked.resolution_note(), b"").map_err(|error| error.to_string())
+}
+
+/// Resolves the fork before a timeline that an operator is about to remove, if that is a choice:
+/// other successors remain, and none can have its history. They stay its rivals until it is gone.
 ///
 /// # Errors
 /// The bucket fails.
 pub fn note_discard(bucket: &Bucket, shard: &Shard, timeline: Timeline) -> io::Result<()> {
-    if let Some(forked) = open_fork_before(shard, timeline) {
-        bucket.put(&forked.discard_note(), b"")?;
+    let is_rival = |other| shard.rivals.iter().any(|pair| pair.contains(&timeline) && pair.contains(&other));
+    let is_earlier = |forked: &Timeline| {
+        shard.ranges.iter().all(|it| it.timeline() != *forked || it.until_ms <= timeline.began_ms)
+    };
+    for forked in shard.open_forks.iter().copied().filter(is_earlier) {
+        let (removed, kept): (Vec<_>, Vec<_>) = successors(shard, forked).partition(|it| *it == timeline);
+        if !removed.is_empty() && !kept.is_empty() && kept.into_iter().all(is_rival) {
+            bucket.put(&forked.resolution_note(), b"")?;
+        }
     }
     Ok(())
 }
@@ -234,10 +255,20 @@ fn contradicts_pack(
 /// The problem of an archive with rivals, and its remedy.
 pub fn explain([one, other]: [Timeline; 2]) -> String {
     format!(
-        "a node and a copy of it have written the timelines {} and {} at the same time. Stop the copy, find its \
-         timeline with `kvctl archive list`, and remove that with `kvctl archive prune --timeline ID`",
+        "a node and a copy of it have written the timelines {} and {}. Stop the copy, find its \
+         timeline with `kvctl archive list`, and remove that with `kvctl archive prune --timeline ID`. If it has none \
+         of its own, `kvctl archive verify` says what to do",
         one.id(),
         other.id()
+    )
+}
+
+/// The problem of an open fork after the entry `index`, and its remedy.
+pub(crate) fn explain_fork(timeline: Timeline, index: Index) -> String {
+    let id = timeline.id();
+    format!(
+        "a node and a copy of it have both continued timeline {id} after revision {index}. Keep it, and remove the \
+         later timelines of the copy. When only those of the original remain, run `kvctl archive prune --resolve {id}`"
     )
 }
 

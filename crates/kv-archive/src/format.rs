@@ -5,7 +5,7 @@
 //!   CLUSTER/SHARD/BEGAN-GROUP/log/FIRST-LAST-TIME[.flush]   committed entries
 //!   CLUSTER/SHARD/BEGAN-GROUP/log/LAST-pack-FIRST-PAUSE-TIME   log objects: see `pack`
 //!   CLUSTER/SHARD/BEGAN-GROUP/branch                        empty: see [`Timeline::branch_note`]
-//!   CLUSTER/SHARD/BEGAN-GROUP/discarded                     empty: see [`Timeline::discard_note`]
+//!   CLUSTER/SHARD/BEGAN-GROUP/fork-resolved                 empty: [`Timeline::resolution_note`]
 //! ```
 //!
 //! `CLUSTER` and `GROUP` have 16 hexadecimal digits, indices 20 decimal ones, and times 13: they
@@ -166,10 +166,10 @@ impl Timeline {
         self.folder() + "branch"
     }
 
-    /// The name of the object which says that an operator has removed one history of the fork in
-    /// this timeline. Release 0.4.0 ignores the object.
-    pub fn discard_note(&self) -> String {
-        self.folder() + "discarded"
+    /// The name of the object which says that this timeline has a fork, and that an operator trusts
+    /// the later timelines. Release 0.4.0 ignores the object.
+    pub fn resolution_note(&self) -> String {
+        self.folder() + "fork-resolved"
     }
 
     /// The inverse of [`Timeline::branch_note`].

@@ -9,7 +9,7 @@ use std::io;
 use raft_core::core::{Entry, Index};
 
 use crate::ahead::Ahead;
-use crate::branches::differ;
+use crate::branches::{differ, is_resolved};
 use crate::bucket::Bucket;
 use crate::catalog::{Range, Shard, Stored, range_of};
 use crate::clock::{Crossing, Reading, Source};
@@ -117,12 +117,10 @@ impl<'a> Locator<'a> {
         let timelines = || self.all().map(Range::timeline);
         let Some(newest) = timelines().max_by_key(|it| it.began_ms) else { return Ok(()) };
         let own = || timelines().filter(|it| it.group == newest.group);
-        // A timeline with a fork ends with the entries that both histories have.
-        let is_forked = |timeline: Timeline| self.shard.forks.iter().any(|(it, _)| *it == timeline);
-        let hides_writes = |branch: Timeline| own().any(|it| it.began_ms < branch.began_ms && !is_forked(it));
-        let is_before = |it: &Timeline| it.group == newest.group && it.began_ms < newest.began_ms;
-        let follows_open_fork = self.shard.open_forks.iter().any(|it| is_before(it) && self.counts(*it));
-        if follows_open_fork || own().filter(|it| self.shard.branches.contains(it)).any(hides_writes) {
+        let is_resolved = |timeline| is_resolved(self.bucket, timeline).unwrap_or(false);
+        let hides_writes =
+            |branch: Timeline| own().any(|it| it.began_ms < branch.began_ms && !is_resolved(it));
+        if own().filter(|it| self.shard.branches.contains(it)).any(hides_writes) {
             return Err(
                 self.choose("a last write", self.all().filter(|it| it.timeline().group == newest.group))
             );

@@ -31,8 +31,17 @@ pub fn verify(reader: &Reader, totals: &mut Totals, report: &mut dyn FnMut(Event
     let total =
         totals.bytes + reader.shards.values().flat_map(|it| &it.objects).map(|it| it.bytes).sum::<u64>();
     for (id, shard) in &reader.shards {
-        let mut check =
-            Check { reader, shard, totals, report, total, furthest: None, links: BTreeMap::new(), packed: 0 };
+        let mut check = Check {
+            reader,
+            shard,
+            totals,
+            report,
+            total,
+            furthest: None,
+            links: BTreeMap::new(),
+            packed: 0,
+            fork: None,
+        };
         shard.timelines().try_for_each(|objects| check.timeline(objects))?;
         problems.extend(shard.rivals.iter().copied().map(branches::explain));
         if shard.ranges.is_empty() {
@@ -85,6 +94,8 @@ struct Check<'a> {
     links: BTreeMap<Index, Option<Link>>,
     /// The last entry of a pack so far. The objects before it may have been removed.
     packed: Index,
+    /// The entry after which the timeline has two histories, whose objects contradict each other.
+    fork: Option<Index>,
 }
 
 impl Check<'_> {
@@ -92,10 +103,9 @@ impl Check<'_> {
     fn timeline(&mut self, objects: &[Stored]) -> io::Result<()> {
         let bucket = &self.reader.bucket;
         let timeline = objects[0].name.timeline;
-        let fork = self.shard.forks.iter().find(|it| it.0 == timeline).map(|(_, index)| *index);
-        // No restore reads the objects after a fork, and they contradict each other.
-        let common = objects.iter().filter(|it| fork.is_none_or(|index| it.name.last <= index));
-        let (bases, logs): (Vec<Stored>, Vec<Stored>) = common.partition(|it| it.name.kind == Kind::Base);
+        let (bases, logs): (Vec<Stored>, Vec<Stored>) =
+            objects.iter().partition(|it| it.name.kind == Kind::Base);
+        self.fork = self.shard.forks.iter().find(|it| it.0 == timeline).map(|(_, index)| *index);
         self.furthest = None;
         self.packed = 0;
         self.links = bases.iter().map(|base| (base.name.last, None)).collect();
@@ -121,13 +131,10 @@ impl Check<'_> {
                 }
             };
             let link = self.reader.base(&base, &mut progress, |_| Ok(()));
-            self.conclude(base, link.and_then(|link| compare(base.name, Some(link), expected)))?;
+            self.conclude(base, link.and_then(|link| self.compare(base.name, Some(link), expected)))?;
         }
-        if let Some(index) = fork.filter(|_| self.shard.open_forks.contains(&timeline)) {
-            let id = timeline.id();
-            let problem =
-                format!("a node and a copy of it have both continued timeline {id} after revision {index}");
-            (self.report)(Event::Damage(problem));
+        if let Some(index) = self.fork.filter(|_| self.shard.open_forks.contains(&timeline)) {
+            (self.report)(Event::Damage(branches::explain_fork(timeline, index)));
         }
         Ok(())
     }
@@ -159,12 +166,17 @@ impl Check<'_> {
                 *link = link.or_else(|| log.link_at(*index));
             }
             self.advance(name.last, Some(log));
-            compare(*name, link, expected)?;
+            self.compare(*name, link, expected)?;
         }
         if let [_, .., (last, _)] = &fetched.parts[..] {
             self.packed = self.packed.max(last.last);
         }
         Ok(())
+    }
+
+    fn compare(&self, name: Name, own: Option<Link>, expected: Option<Link>) -> io::Result<()> {
+        let differs = own.zip(expected).is_some_and(|(own, other)| !own.matches(other));
+        if differs && self.fork.is_none_or(|index| name.last <= index) { Err(foreign(name)) } else { Ok(()) }
     }
 
     fn advance(&mut self, last: Index, log: Option<Log>) {
@@ -229,12 +241,4 @@ impl Check<'_> {
 fn first_name(bucket: &Bucket, prefix: &str) -> io::Result<Option<Name>> {
     // Two of them may be notes.
     Ok(bucket.list_after(prefix, "", 3)?.iter().find_map(|it| Name::parse(&it.name)))
-}
-
-fn compare(name: Name, own: Option<Link>, expected: Option<Link>) -> io::Result<()> {
-    if own.zip(expected).is_some_and(|(own, other)| !own.matches(other)) {
-        Err(foreign(name))
-    } else {
-        Ok(())
-    }
 }

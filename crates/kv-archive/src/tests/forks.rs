@@ -1,7 +1,7 @@
 //! A node and its copy have both continued a timeline, and each leaves it for a branch, or fails.
 
-use super::{Archive, timeline};
-use crate::branches::{note_discard, possible_relatives};
+use super::{Archive, log, timeline};
+use crate::branches::{note_discard, resolve};
 use crate::format::Timeline;
 use crate::reader::Event;
 use crate::verify::{Totals, verify};
@@ -29,6 +29,10 @@ impl Archive {
         shard.objects_of(timeline).iter().for_each(|it| self.bucket.delete(&it.name.to_string()).unwrap());
     }
 
+    fn resolve(&self, timeline: Timeline) -> Result<(), String> {
+        resolve(&self.bucket, &self.reader().shards[&0], timeline)
+    }
+
     /// The timeline that `--at latest` restores.
     fn latest(&self, timelines: &[Timeline]) -> Option<Timeline> {
         let reader = self.reader();
@@ -54,43 +58,44 @@ fn the_only_branch_may_be_that_of_the_copy() {
         let archive = Archive::forked(failure, 105);
         let copy = archive.branch(107, 130, "staging@120");
         assert_eq!([archive.latest(&[]), archive.latest(&[copy])], [None, Some(copy)], "{failure}");
+        archive.assert_refuses(125, "several timelines");
+        archive.discard(copy);
+        assert!(archive.resolve(timeline(1)).unwrap_err().contains("no timeline follows"));
+        archive.branch(140, 150, "staging@120");
+        assert_eq!(archive.latest(&[]), None, "the copy has started again");
     }
 }
 
 #[test]
-fn a_branch_is_a_rival_of_the_shorter_history_too() {
-    let archive = Archive::forked(115, 105);
-    archive.branch(107, 130, "staging@108");
-    archive.assert_refuses(110, "several timelines");
-}
-
-#[test]
-fn the_removal_of_a_branch_resolves_the_fork_whoever_has_left_first() {
+fn the_removal_of_a_rival_resolves_the_fork_whoever_has_left_first() {
     for (original, copy) in [(104, 110), (110, 104), (104, 105)] {
-        for has_gap in [false, true] {
-            let archive = Archive::forked(original, copy);
-            let mut own = archive.branch(original + 2, 130, "production@120");
-            let staging = archive.branch(copy + 2, 130, "staging@120");
-            if has_gap {
-                own = timeline(140_000);
-                archive.write(own, &[(140, "a@79 production@120 more@135")]);
-            }
-            assert_eq!((archive.latest(&[]), archive.problems().is_empty()), (None, false));
-            archive.discard(staging);
-            assert_eq!((archive.latest(&[]), archive.problems()), (Some(own), vec![]), "{original}, {copy}");
-        }
+        let archive = Archive::forked(original, copy);
+        let own = archive.branch(original + 2, 130, "production@120");
+        let staging = archive.branch(copy + 2, 130, "staging@120");
+        assert!(archive.resolve(timeline(1)).unwrap_err().contains("Stop the copy"));
+        note_discard(&archive.bucket, &archive.reader().shards[&0], staging).unwrap();
+        assert_eq!((archive.latest(&[]), archive.problems().is_empty()), (None, false), "prune has failed");
+        archive.discard(staging);
+        assert_eq!((archive.latest(&[]), archive.problems()), (Some(own), vec![]), "{original}, {copy}");
     }
 }
 
 #[test]
-fn only_a_rival_cannot_have_the_history_of_a_removed_branch() {
-    let archive = Archive::forked(104, 105);
-    let own = archive.branch(106, 130, "production@120");
-    let staging = archive.branch(107, 130, "staging@120");
-    let relatives = |timeline| possible_relatives(&archive.reader().shards[&0], timeline);
-    assert_eq!(relatives(staging), []);
-    let later = archive.branch(140, 150, "more@145");
-    assert_eq!([staging, later, timeline(1)].map(relatives), [vec![later], vec![own, staging], vec![]]);
+fn only_an_operator_knows_whose_a_later_timeline_is() {
+    let archive = Archive::forked(104, 110);
+    archive.branch(106, 130, "production@120");
+    let later = timeline(140_000);
+    archive.write(later, &[(140, "a@79 production@120 more@135")]);
+    archive.discard(archive.branch(112, 130, "staging@120"));
+    assert_eq!(archive.latest(&[]), None);
+    assert!(archive.problems().concat().contains(&format!("--resolve {}", timeline(1).id())));
+    assert!(archive.resolve(later).unwrap_err().contains("has no fork"));
+    for _ in 0..2 {
+        archive.resolve(timeline(1)).unwrap();
+        assert_eq!((archive.latest(&[]), archive.problems()), (Some(later), vec![]));
+    }
+    archive.bucket.put(&log(1, 0, 1, 80_000).to_string(), b"damaged").unwrap();
+    assert_eq!(archive.problems().len(), 1);
 }
 
 #[test]
@@ -101,4 +106,14 @@ fn a_removal_does_not_resolve_the_next_fork() {
     archive.branch(106, 131, "other@120 more");
     let next = archive.branch(133, 150, "other@120 more");
     assert_eq!([archive.latest(&[]), archive.latest(&[own, next])], [None, None]);
+}
+
+#[test]
+fn one_removal_resolves_a_series_of_forks() {
+    let archive = Archive::forked(104, 105);
+    archive.branch(106, 107, "production@101");
+    archive.branch(106, 108, "staging@101 more");
+    let own = archive.branch(109, 130, "production@120");
+    archive.discard(archive.branch(110, 130, "staging@120"));
+    assert_eq!((archive.latest(&[]), archive.problems()), (Some(own), vec![]));
 }

@@ -1,4 +1,5 @@
-//! `kvctl archive prune`: applies the retention, or removes a timeline. It needs no running node.
+//! `kvctl archive prune`: applies the retention, removes a timeline, or resolves a fork. It needs
+//! no running node.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -36,10 +37,12 @@ pub(crate) struct Prune {
     /// Remove all objects of this timeline, and no others. Its node must be stopped
     #[arg(long, value_name = "ID", conflicts_with = "retention")]
     timeline: Option<String>,
-    /// Remove the timeline also if it has the oldest moments, or if another one may have its
-    /// history
+    /// Remove the timeline also if it has older moments than all others
     #[arg(long, requires = "timeline")]
     force: bool,
+    /// Remove nothing, and record that all timelines after this forked one are the original's
+    #[arg(long, value_name = "ID", conflicts_with_all = ["retention", "timeline", "dry_run"])]
+    resolve: Option<String>,
     /// The cluster to prune, if the archive has several
     #[arg(long = "cluster", value_name = "ID", value_parser = cluster_id)]
     cluster_id: Option<u64>,
@@ -63,6 +66,15 @@ impl Prune {
         let retention = self.retention.or(own.map(|it| it.archive_retention));
         let open =
             || Reader::open(&bucket(url)?, self.cluster_id, &Scope::Whole, &mut Watcher::new("").report());
+        if let Some(id) = &self.resolve {
+            open().and_then(|reader| resolve(&reader, id)).map_err(CtlError::Start)?;
+            let text = match output.is_json() {
+                true => json!({ "resolved": id }).to_string(),
+                false => format!("the fork of timeline {id} is resolved"),
+            };
+            output.line(text.as_bytes());
+            return Ok(OK);
+        }
         let now_ms = unix_time().as_millis() as u64;
         let plan = match (&self.timeline, retention) {
             (Some(id), _) => {
@@ -95,6 +107,11 @@ impl Prune {
         output.line(text.as_bytes());
         Ok(OK)
     }
+}
+
+fn resolve(reader: &Reader, id: &str) -> Result<(), String> {
+    let timeline = reader.timeline(id)?;
+    branches::resolve(&reader.bucket, &reader.shards[&timeline.shard], timeline)
 }
 
 fn by_retention(reader: &Reader, retention: Duration, now_ms: u64) -> Result<Vec<Obsolete>, String> {
@@ -145,14 +162,6 @@ fn of_timeline(
             "timeline {id} has the oldest moments, from {} on, which may be those of the original. When they are no \
              longer needed, add --force",
             shown(oldest.from_ms)
-        ));
-    }
-    let relatives = Vec::from_iter(branches::possible_relatives(shard, timeline).iter().map(Timeline::id));
-    if !relatives.is_empty() && !force {
-        return Err(format!(
-            "the node of timeline {id} may also have written {}. A restore trusts the timelines that remain, so remove \
-             all of that node, each with --force",
-            relatives.join(", ")
         ));
     }
     Ok(vec![Obsolete {

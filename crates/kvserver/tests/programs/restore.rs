@@ -509,6 +509,7 @@ fn an_operator_orders_a_base_prunes_before_it_and_removes_a_timeline() {
     std::fs::create_dir_all(stray.parent().unwrap()).unwrap();
     std::fs::write(&stray, "").unwrap();
     assert_eq!(old.kvctl(&format!("archive prune --timeline {own}")).status.code(), Some(1));
+    assert_fails(&old.kvctl(&format!("archive prune --resolve {own}")), 1, "has no fork");
     assert_eq!(reported(&old.fixture, &format!("archive prune --timeline {other}"))["objects"], 1);
 
     let new = Store::start("");

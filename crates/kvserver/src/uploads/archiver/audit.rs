@@ -13,7 +13,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
-use kv_archive::branches::{Seams, fork};
+use kv_archive::branches::{Seams, fork, is_resolved};
 use kv_archive::bucket::Bucket;
 use kv_archive::catalog::Stored;
 use kv_archive::format::{Kind, Link, Name, Timeline, is_damage};
@@ -260,7 +260,7 @@ impl Audit {
                 return Ok(true);
             }
         }
-        Ok(false)
+        self.chain.rivals.map_or(Ok(false), |[earlier, _]| is_resolved(bucket, earlier))
     }
 }
 

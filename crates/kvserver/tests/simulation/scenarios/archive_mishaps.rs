@@ -164,6 +164,49 @@ fn a_node_and_a_copy_that_both_have_restarted_keep_a_timeline_each_and_report_it
 }
 
 #[test]
+fn the_survivor_of_a_fork_is_neither_restored_nor_healthy_until_an_operator_trusts_it() {
+    let mut forks = 0;
+    for seed in 0..8 {
+        let trace = simulate(seed, || {
+            let cluster = &Cluster::start(Layout { nodes: 1, archives: true, ..Layout::default() });
+            let original = cluster.leader(0);
+            await_moment(cluster, 1);
+            sleep(20);
+            original.stop();
+            sleep(10);
+            let copy = original.copy();
+            cluster.boot(&original);
+            stage(cluster, &copy);
+            within(SETTLE_TIME, || original.readiness());
+            // Their objects get different names.
+            for _ in 0..3 {
+                set(&mut original.connect(), "production");
+            }
+            sleep(5);
+            original.kill();
+            sleep(90);
+            assert!(latest(cluster, None).unwrap_err().contains("--timeline"));
+            assert!(note(&copy).contains("a node and a copy of it"), "{}", note(&copy));
+
+            let reader = cluster.archive().reader();
+            for id in timelines(cluster).iter().rev().skip(1) {
+                let forked = reader.timeline(id).unwrap();
+                if let Err(error) = kv_archive::branches::resolve(&reader.bucket, &reader.shards[&0], forked)
+                {
+                    // With this seed, the original has got a timeline of its own in time.
+                    return assert!(error.contains("has no fork"), "{error}");
+                }
+            }
+            tracing::info!("a fork is resolved");
+            sleep(40);
+            assert_eq!([copy.verdict().unwrap(), latest(cluster, None).unwrap()], ["healthy", "staging"]);
+        });
+        forks += trace.count("a fork is resolved");
+    }
+    assert!(forks > 0);
+}
+
+#[test]
 fn a_node_notices_that_its_copy_has_uploaded_an_object_under_the_same_name() {
     start_together_after(20);
 }
