@@ -21,6 +21,7 @@ follow docs/operate/archive.md#verify
 grep -q 'problems: 0' "$printed"
 follow docs/operate/archive.md#order-a-base-or-make-room
 if kvctl -f "$CONF" archive prune --timeline ID 2>/dev/null; then fail 'an unknown timeline is pruned'; fi
+if kvctl -f "$CONF" archive prune --resolve ID 2>/dev/null; then fail 'an unknown timeline is resolved'; fi
 kvctl -f "$CONF" restore "$ARCHIVE" --at "$before" --match '*' --keep-existing >/dev/null 2>&1
 real=()
 

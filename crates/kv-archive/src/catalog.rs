@@ -51,7 +51,7 @@ pub struct Shard {
     pub rivals: Vec<[Timeline; 2]>,
     /// The timelines whose ranges end at a [`fork`](crate::branches::fork).
     pub(crate) forks: Vec<(Timeline, Index)>,
-    /// Those of them that have no [note](Timeline::resolution_note).
+    /// The forked timelines that have no [note](Timeline::resolution_note).
     pub(crate) open_forks: Vec<Timeline>,
 }
 
