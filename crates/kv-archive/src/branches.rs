@@ -63,7 +63,7 @@ impl Seams {
 }
 
 /// Returns the pairs of timelines that one Raft group has written at the same time, with different
-/// entries. After them come those of an open fork and a branch.
+/// entries. After them come those of an open fork and a later timeline.
 ///
 /// # Errors
 /// The bucket fails.
@@ -72,23 +72,17 @@ pub fn rivals(bucket: &Bucket, shard: &Shard) -> io::Result<Vec<[Timeline; 2]>> 
     let mut found = Vec::new();
     let mut forked = Vec::new();
     for (position, one) in ends.iter().enumerate() {
-        let mut overlapping = Vec::new();
-        let mut others = Vec::new();
-        for other in ends[position + 1..].iter().filter(|it| it.timeline.home() == one.timeline.home()) {
+        let later = ends[position + 1..].iter().filter(|it| it.timeline.home() == one.timeline.home());
+        let later = Vec::from_iter(later);
+        let has_fork = !later.is_empty() && fork(bucket, shard.objects_of(one.timeline), |_| true)?.is_some();
+        let pairs = if has_fork { &mut forked } else { &mut found };
+        for other in later {
             let pair = [one.timeline, other.timeline];
             let overlaps = pair[0].began_ms.max(pair[1].began_ms) < one.time_ms.min(other.time_ms);
-            if overlaps && differ(bucket, shard, pair)? {
-                overlapping.push(pair);
-            } else if shard.has_branch_between(pair) {
-                others.push(pair);
+            if (has_fork || (overlaps && differ(bucket, shard, pair)?)) && !is_resolved(bucket, one.timeline)?
+            {
+                pairs.push(pair);
             }
-        }
-        if (overlapping.is_empty() && others.is_empty()) || is_resolved(bucket, one.timeline)? {
-            continue;
-        }
-        match fork(bucket, shard.objects_of(one.timeline), |_| true)? {
-            Some(_) => forked.extend([overlapping, others].concat()),
-            None => found.extend(overlapping),
         }
     }
     found.append(&mut forked);
@@ -120,7 +114,7 @@ pub fn resolve(bucket: &Bucket, shard: &Shard, forked: Timeline) -> Result<(), S
     let later = Vec::from_iter(successors(shard, forked));
     if shard.forks.iter().all(|(it, _)| *it != forked) {
         return Err(format!("timeline {id} has no fork. `kvctl archive verify` names those that have one"));
-    } else if later.is_empty() {
+    } else if shard.objects.iter().all(|it| it.name.timeline.began_ms <= forked.began_ms) {
         return Err(format!("no timeline follows {id}. Start the original node first"));
     } else if let Some(pair) = shard.rivals.iter().find(|[one, _]| later.contains(one)) {
         return Err(explain(*pair));
@@ -130,21 +124,30 @@ pub fn resolve(bucket: &Bucket, shard: &Shard, forked: Timeline) -> Result<(), S
 
 /// Resolves the fork before a timeline that an operator is about to remove, if that is a choice:
 /// other successors remain, and none can have its history. They stay its rivals until it is gone.
+/// Returns them if it has resolved a fork.
 ///
 /// # Errors
 /// The bucket fails.
-pub fn note_discard(bucket: &Bucket, shard: &Shard, timeline: Timeline) -> io::Result<()> {
+pub fn note_discard(bucket: &Bucket, shard: &Shard, timeline: Timeline) -> io::Result<Vec<Timeline>> {
+    let mut trusted = Vec::new();
     let is_rival = |other| shard.rivals.iter().any(|pair| pair.contains(&timeline) && pair.contains(&other));
     let is_earlier = |forked: &Timeline| {
         shard.ranges.iter().all(|it| it.timeline() != *forked || it.until_ms <= timeline.began_ms)
     };
     for forked in shard.open_forks.iter().copied().filter(is_earlier) {
         let (removed, kept): (Vec<_>, Vec<_>) = successors(shard, forked).partition(|it| *it == timeline);
-        if !removed.is_empty() && !kept.is_empty() && kept.into_iter().all(is_rival) {
+        if !removed.is_empty() && !kept.is_empty() && kept.iter().copied().all(is_rival) {
             bucket.put(&forked.resolution_note(), b"")?;
+            trusted = kept;
         }
     }
-    Ok(())
+    Ok(trusted)
+}
+
+/// Whether a timeline has an open fork, or is all that follows one. The original's writes may then
+/// be nowhere else.
+pub fn is_irreplaceable(shard: &Shard, timeline: Timeline) -> bool {
+    shard.open_forks.iter().any(|it| *it == timeline || successors(shard, *it).eq([timeline]))
 }
 
 /// Whether two timelines have different histories.

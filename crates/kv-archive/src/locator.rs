@@ -78,6 +78,13 @@ impl<'a> Locator<'a> {
                 "the archive{whose} has no revision {revision}, but the revisions {spans}{forks}"
             ));
         };
+        let is_disputed = |[one, other]: &[Timeline; 2]| {
+            *other == range.timeline()
+                && self.shard.forks.iter().any(|(it, index)| it == one && *index < revision)
+        };
+        if self.rivals().any(is_disputed) {
+            return Err(self.choose(&format!("revision {revision}"), [range].into_iter()));
+        }
         Ok(Point { range, revision })
     }
 
@@ -117,9 +124,11 @@ impl<'a> Locator<'a> {
         let timelines = || self.all().map(Range::timeline);
         let Some(newest) = timelines().max_by_key(|it| it.began_ms) else { return Ok(()) };
         let own = || timelines().filter(|it| it.group == newest.group);
-        let is_resolved = |timeline| is_resolved(self.bucket, timeline).unwrap_or(false);
-        let hides_writes =
-            |branch: Timeline| own().any(|it| it.began_ms < branch.began_ms && !is_resolved(it));
+        // A resolved fork explains the branch that follows it.
+        let hides_writes = |branch: Timeline| {
+            let before = own().filter(|it| it.began_ms < branch.began_ms).max_by_key(|it| it.began_ms);
+            before.is_some_and(|it| !is_resolved(self.bucket, it).unwrap_or(false))
+        };
         if own().filter(|it| self.shard.branches.contains(it)).any(hides_writes) {
             return Err(
                 self.choose("a last write", self.all().filter(|it| it.timeline().group == newest.group))

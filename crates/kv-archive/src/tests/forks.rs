@@ -1,7 +1,7 @@
 //! A node and its copy have both continued a timeline, and each leaves it for a branch, or fails.
 
 use super::{Archive, log, timeline};
-use crate::branches::{note_discard, resolve};
+use crate::branches::{is_irreplaceable, note_discard, resolve};
 use crate::format::Timeline;
 use crate::reader::Event;
 use crate::verify::{Totals, verify};
@@ -59,6 +59,10 @@ fn the_only_branch_may_be_that_of_the_copy() {
         let copy = archive.branch(107, 130, "staging@120");
         assert_eq!([archive.latest(&[]), archive.latest(&[copy])], [None, Some(copy)], "{failure}");
         archive.assert_refuses(125, "several timelines");
+        let reader = archive.reader();
+        let finds = |revision, timelines| reader.locator(0, timelines).unwrap().at_revision(revision).is_ok();
+        assert_eq!([finds(2, &[]), finds(2, std::slice::from_ref(&copy))], [false, true]);
+        assert!([timeline(1), copy].into_iter().all(|it| is_irreplaceable(&reader.shards[&0], it)));
         archive.discard(copy);
         assert!(archive.resolve(timeline(1)).unwrap_err().contains("no timeline follows"));
         archive.branch(140, 150, "staging@120");
@@ -72,6 +76,8 @@ fn the_removal_of_a_rival_resolves_the_fork_whoever_has_left_first() {
         let archive = Archive::forked(original, copy);
         let own = archive.branch(original + 2, 130, "production@120");
         let staging = archive.branch(copy + 2, 130, "staging@120");
+        archive.write(timeline(0), &[(0, "a@0")]);
+        assert!(!is_irreplaceable(&archive.reader().shards[&0], staging));
         assert!(archive.resolve(timeline(1)).unwrap_err().contains("Stop the copy"));
         note_discard(&archive.bucket, &archive.reader().shards[&0], staging).unwrap();
         assert_eq!((archive.latest(&[]), archive.problems().is_empty()), (None, false), "prune has failed");
@@ -116,4 +122,18 @@ fn one_removal_resolves_a_series_of_forks() {
     let own = archive.branch(109, 130, "production@120");
     archive.discard(archive.branch(110, 130, "staging@120"));
     assert_eq!((archive.latest(&[]), archive.problems()), (Some(own), vec![]));
+}
+
+#[test]
+fn a_writer_that_has_not_noticed_the_fork_may_be_the_copy_too() {
+    let archive = Archive::forked(104, 105);
+    archive.write(timeline(140_000), &[(140, "a@79 staging@101 more more more@135")]);
+    assert_eq!(archive.latest(&[]), None);
+}
+
+#[test]
+fn a_fork_can_be_resolved_after_a_recovery() {
+    let archive = Archive::forked(104, 105);
+    archive.write(Timeline { group: 2, ..timeline(140_000) }, &[(140, "a@79")]);
+    assert_eq!(archive.resolve(timeline(1)), Ok(()));
 }

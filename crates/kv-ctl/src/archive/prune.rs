@@ -37,7 +37,7 @@ pub(crate) struct Prune {
     /// Remove all objects of this timeline, and no others. Its node must be stopped
     #[arg(long, value_name = "ID", conflicts_with = "retention")]
     timeline: Option<String>,
-    /// Remove the timeline also if it has older moments than all others
+    /// Remove the timeline also if it may have the only writes of the original
     #[arg(long, requires = "timeline")]
     force: bool,
     /// Remove nothing, and record that all timelines after this forked one are the original's
@@ -91,8 +91,15 @@ impl Prune {
             // The note comes first, because the writer looks for it when the objects are gone.
             if let Some(id) = &self.timeline {
                 let timeline = reader.timeline(id).map_err(CtlError::Start)?;
-                branches::note_discard(&reader.bucket, &reader.shards[&timeline.shard], timeline)
-                    .map_err(|error| CtlError::Start(format!("nothing is removed: {error}")))?;
+                let trusted =
+                    branches::note_discard(&reader.bucket, &reader.shards[&timeline.shard], timeline)
+                        .map_err(|error| CtlError::Start(format!("nothing is removed: {error}")))?;
+                for other in trusted {
+                    say!(
+                        "kvctl: timeline {} now counts as the original's history after the fork",
+                        other.id()
+                    );
+                }
             }
             let removed = retention::remove(&reader.bucket, &parts, || false);
             removed.map_err(|error| CtlError::Start(format!("not all objects are removed: {error}")))?;
@@ -162,6 +169,12 @@ fn of_timeline(
             "timeline {id} has the oldest moments, from {} on, which may be those of the original. When they are no \
              longer needed, add --force",
             shown(oldest.from_ms)
+        ));
+    }
+    if branches::is_irreplaceable(shard, timeline) && !force {
+        return Err(format!(
+            "timeline {id} has a fork, or is all that follows one, so it may have the writes of the original: see \
+             `kvctl archive verify`. To remove it anyway, add --force"
         ));
     }
     Ok(vec![Obsolete {
