@@ -9,15 +9,19 @@ use std::{env, fs, io};
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=hot-code.txt");
+    println!("cargo::rerun-if-env-changed=MOON_HOT_CODE");
+    // `mold -run` replaces the linker, and sets this variable.
+    println!("cargo::rerun-if-env-changed=MOLD_PATH");
     // A profile gives the linker a better order.
-    if variable("PROFILE") != "release" || variable("CARGO_ENCODED_RUSTFLAGS").contains("profile-use") {
+    let has_profile = variable("CARGO_ENCODED_RUSTFLAGS").contains("profile-use");
+    if variable("PROFILE") != "release" || has_profile || variable("MOON_HOT_CODE") == "off" {
         return Ok(());
     }
     let folder = PathBuf::from(variable("OUT_DIR"));
     let script = folder.join("hot-code.ld");
     fs::write(&script, linker_script(&fs::read_to_string("hot-code.txt")?))?;
     let argument = format!("-T{}", script.display());
-    if links_with(&argument, &folder)? {
+    if links_with(&argument, &folder).unwrap_or(false) {
         println!("cargo::rustc-link-arg-bin=kvserver={argument}");
     }
     Ok(())
