@@ -36,6 +36,8 @@ mod errors;
 
 mod pace;
 
+mod shape;
+
 mod stack;
 
 pub use errors::{Ending, function, protected_call};

@@ -9,6 +9,7 @@ use crate::errors;
 use crate::gateway::{Gateway, Host};
 use crate::pace::kv_lua_step;
 use crate::reader::{Reader, Value};
+use crate::shape::is_plain_array;
 use crate::stack::{self, Mailbox, State, push_array, push_string};
 
 /// One call of a script.
@@ -50,6 +51,7 @@ const HANDLER: c_int = ffi::lua_upvalueindex(2);
 const GLOBALS: c_int = ffi::lua_upvalueindex(3);
 const KEYS: c_int = ffi::lua_upvalueindex(4);
 const ARGV: c_int = ffi::lua_upvalueindex(5);
+const EMPTY: c_int = ffi::lua_upvalueindex(6);
 
 impl Runner {
     /// `globals` gets `KEYS` and `ARGV` of each script. `describe` is called with an error that
@@ -65,7 +67,11 @@ impl Runner {
         // SAFETY: both functions get the upvalues that they document.
         let enter = unsafe {
             let handler = stack::closure(lua, handle_error, describe)?;
-            stack::closure(lua, enter, (&job.userdata, handler, globals, "KEYS", "ARGV"))?
+            stack::closure(
+                lua,
+                enter,
+                (&job.userdata, handler, globals, "KEYS", "ARGV", lua.create_table()?),
+            )?
         };
         Ok(Runner {
             enter: lua.create_registry_value(enter)?,
@@ -151,7 +157,8 @@ impl Runner {
 /// A raising function that runs a job. Returns its result and true, or its error and false.
 ///
 /// # Safety
-/// Its upvalues are a mailbox for a [`Job`], an error handler, a table and two strings.
+/// Its upvalues are a mailbox for a [`Job`], an error handler, a table, two strings and a table
+/// that stays empty.
 unsafe extern "C-unwind" fn enter(state: State) -> c_int {
     // SAFETY: the lender keeps the job until this call has ended. `GLOBALS` is a table. A body that
     // is no function is an error of `lua_pcall`.
@@ -165,12 +172,8 @@ unsafe extern "C-unwind" fn enter(state: State) -> c_int {
             push_list(state, job.arguments);
             ffi::lua_pcall(state, 2, 1, -4)
         } else {
-            ffi::lua_pushvalue(state, KEYS);
-            push_list(state, job.keys);
-            ffi::lua_pushvalue(state, ARGV);
-            push_list(state, job.arguments);
-            ffi::lua_rawset(state, GLOBALS);
-            ffi::lua_rawset(state, GLOBALS);
+            set_list(state, KEYS, job.keys);
+            set_list(state, ARGV, job.arguments);
             ffi::lua_pcall(state, 0, 1, -2)
         };
         ffi::lua_pushboolean(state, (status == ffi::LUA_OK).into());
@@ -178,14 +181,49 @@ unsafe extern "C-unwind" fn enter(state: State) -> c_int {
     2
 }
 
-/// Pushes an array of strings. Each is a step, because it may collide with all earlier ones.
+/// Sets the global whose name is at the index `name` to an array of strings. It uses the table of
+/// the last script if that fits: the sandbox lets no script keep a reference beyond its end.
+/// A function could, so [`Runner::forget_words`] runs before each.
+///
+/// # Safety
+/// The caller is [`enter`].
+unsafe fn set_list(state: State, name: c_int, words: &[&[u8]]) {
+    // SAFETY: the upvalues are those of `enter`. Only the former value is left to be popped.
+    unsafe {
+        ffi::lua_pushvalue(state, name);
+        ffi::lua_rawget_(state, GLOBALS);
+        if is_plain_array(state, words.len(), EMPTY) {
+            fill_list(state, words);
+        } else {
+            ffi::lua_pushvalue(state, name);
+            push_list(state, words);
+            ffi::lua_rawset(state, GLOBALS);
+        }
+        ffi::lua_pop(state, 1);
+    }
+}
+
+/// Pushes an array of strings.
 ///
 /// # Safety
 /// The caller is a raising function, and has room for two values.
 unsafe fn push_list(state: State, words: &[&[u8]]) {
-    // SAFETY: the table is right below each string.
+    // SAFETY: the new table has a slot for each word.
     unsafe {
         push_array(state, words.len());
+        fill_list(state, words);
+    }
+}
+
+/// Sets the elements of a table. Each is a step, because it may collide with all earlier strings.
+///
+/// # Safety
+/// The caller is a raising function, and has room for one value. The top of the stack is a table
+/// with a slot for each word.
+#[inline]
+unsafe fn fill_list(state: State, words: &[&[u8]]) {
+    // SAFETY: the table is right below each string.
+    unsafe {
         for (index, word) in (1..).zip(words) {
             kv_lua_step(state);
             push_string(state, word);

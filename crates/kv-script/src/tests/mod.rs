@@ -79,6 +79,53 @@ fn a_function_does_not_see_the_words_of_an_earlier_script() {
     assert_eq!(reply, Reply::Array(vec![Reply::Null; 2]));
 }
 
+/// Runs a script that has `words` as its keys and as its arguments.
+fn eval_with(words: &[&[u8]], text: &str) -> Reply {
+    begin_program();
+    let code = Code::Script { digest: &digest(text.as_bytes()), text: text.as_bytes() };
+    let invocation = Invocation { name: "test", code, keys: words, arguments: words };
+    run(&limits(Duration::from_secs(600)), &invocation, &mut Echo)
+}
+
+#[test]
+fn a_script_sees_nothing_of_what_an_earlier_one_has_done_to_its_words() {
+    const DESCRIBE: &str = "local text = ''
+        for _, list in ipairs{KEYS, ARGV} do
+            text = text .. #list .. tostring(getmetatable(list))
+            for key, value in pairs(list) do text = text .. tostring(key) .. tostring(value) end
+        end
+        return text";
+    let changes = [
+        "",
+        "list[1] = nil",
+        "list[1] = ARGV",
+        "list[0] = 'x'",
+        "list.name = 'x'",
+        "list[100] = 'x'",
+        "table.insert(list, 'x')",
+        "table.remove(list)",
+        "setmetatable(list, {})",
+        "list[1] = nil list.name = 'x' list[1] = 'y'",
+    ];
+    for change in changes {
+        for before in 0..=4 {
+            for after in 0..=4 {
+                let script = format!("for _, list in ipairs{{KEYS, ARGV}} do {change} end");
+                assert_eq!(eval_with(&vec![&b"old"[..]; before], &script), Reply::Null);
+                let elements: String = (1..=after).map(|index| format!("{index}new")).collect();
+                let expected = Reply::Bulk(format!("{after}nil{elements}").repeat(2).into());
+                assert_eq!(eval_with(&vec![&b"new"[..]; after], DESCRIBE), expected, "{before}: {change}");
+            }
+        }
+    }
+}
+
+#[test]
+fn scripts_with_as_many_words_need_no_new_tables() {
+    let addresses = |word| eval_with(&[word; 3], "return {tostring(KEYS), tostring(ARGV)}");
+    assert_eq!(addresses(&b"one"[..]), addresses(b"other"));
+}
+
 #[test]
 fn no_function_lets_a_script_change_a_shared_table() {
     let describe = format!("{REACHABLE} return table.concat(lines, ' ')");
