@@ -82,13 +82,15 @@ impl Leaf {
 
     /// A leaf that has room for `used_bytes`. The caller fills its [parts](Leaf::parts_mut).
     fn zeroed(record_bytes: usize, len: usize, used_bytes: usize) -> Leaf {
-        let capacity = if used_bytes > LEAF_BYTES {
-            used_bytes
+        let buffer = if used_bytes > LEAF_BYTES {
+            std::iter::repeat_n(0, used_bytes).collect()
         } else {
-            allocation_bytes(SHARED_BYTES + used_bytes) - SHARED_BYTES
+            // A copy is several times faster than an iterator. A full leaf fills its size class.
+            static ZEROS: [u8; LEAF_BYTES] = [0; LEAF_BYTES];
+            ZEROS[..allocation_bytes(SHARED_BYTES + used_bytes) - SHARED_BYTES].into()
         };
         Leaf {
-            buffer: std::iter::repeat_n(0, capacity).collect(),
+            buffer,
             record_bytes: record_bytes.try_into().expect("no record has 4 GiB"),
             records: len as u16,
             integers: 0,
