@@ -72,8 +72,17 @@ pub(crate) fn receive(
 /// vain, for it is rarely so.
 #[cold]
 pub(super) fn is_shut_down(fd: RawFd) -> bool {
-    let mut asked = [pollfd { fd, events: libc::POLLRDHUP, revents: 0 }];
-    poll(&mut asked, Some(Duration::ZERO)).is_ok() && asked[0].revents & libc::POLLRDHUP != 0
+    is_any_shut_down(&mut [shutdown_of(fd)])
+}
+
+/// The question for [`is_any_shut_down`].
+pub(super) fn shutdown_of(fd: RawFd) -> pollfd {
+    pollfd { fd, events: libc::POLLRDHUP, revents: 0 }
+}
+
+/// Whether one of several sockets [is shut down](is_shut_down).
+pub(super) fn is_any_shut_down(asked: &mut [pollfd]) -> bool {
+    poll(asked, Some(Duration::ZERO)).is_ok() && asked.iter().any(|it| it.revents & libc::POLLRDHUP != 0)
 }
 
 /// The loop behind [`drive`]. With `wait_first`, the first attempt comes after a wait; `done` is

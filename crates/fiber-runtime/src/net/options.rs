@@ -97,6 +97,18 @@ impl Endpoint {
             None => op::is_shut_down(self.fd()),
         }
     }
+
+    pub(super) fn is_any_peer_closed<'a>(endpoints: impl Iterator<Item = &'a Endpoint>) -> bool {
+        let mut asked = Vec::with_capacity(endpoints.size_hint().0);
+        for endpoint in endpoints {
+            if endpoint.simulated().is_none() {
+                asked.push(op::shutdown_of(endpoint.fd()));
+            } else if endpoint.is_peer_closed() {
+                return true;
+            }
+        }
+        !asked.is_empty() && op::is_any_shut_down(&mut asked)
+    }
 }
 
 pub(super) fn inet(address: &SockAddr) -> io::Result<SocketAddr> {

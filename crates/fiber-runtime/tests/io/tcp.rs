@@ -173,6 +173,20 @@ fn reads_end_when_the_peer_goes_and_writes_fail_without_a_signal() {
 }
 
 #[test]
+fn one_closed_peer_is_found_among_others_and_input_is_no_close() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let pair =
+        |_| (TcpStream::connect(listener.local_addr().unwrap()).unwrap(), listener.accept().unwrap().0);
+    let (mut clients, servers): (Vec<_>, Vec<_>) = (0..3).map(pair).unzip();
+    clients[0].write_all(b"unread").unwrap();
+    clients.remove(1);
+    assert_eq!([0, 1].map(|index| servers[index].peek(&mut [0]).unwrap()), [1, 0]);
+    let are_closed =
+        [0..0, 0..1, 0..2, 0..3, 1..3, 2..3].map(|some| TcpStream::is_any_peer_closed(&servers[some]));
+    assert_eq!(are_closed, [false, false, true, true, true, false]);
+}
+
+#[test]
 fn shutdown_wakes_the_fibers_that_wait() {
     on_fibers(2, || {
         let listener = Arc::new(TcpListener::bind("127.0.0.1:0").unwrap());

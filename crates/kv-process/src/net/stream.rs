@@ -91,6 +91,11 @@ impl Stream {
         self.tcp().is_peer_closed()
     }
 
+    /// See [`TcpStream::is_any_peer_closed`].
+    pub fn is_any_peer_closed(streams: &[Arc<Stream>]) -> bool {
+        TcpStream::is_any_peer_closed(streams.iter().map(|stream| stream.tcp()))
+    }
+
     /// An arm of `select!` that is ready when the socket has input, or its end.
     pub fn new_input(&self) -> impl select::Operation {
         select::new_input(self.tcp())

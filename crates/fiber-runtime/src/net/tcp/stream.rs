@@ -173,6 +173,12 @@ impl TcpStream {
         self.endpoint.is_peer_closed()
     }
 
+    /// Returns whether [`TcpStream::is_peer_closed`] is true for one of `streams`, with one system
+    /// call for all.
+    pub fn is_any_peer_closed<'a>(streams: impl IntoIterator<Item = &'a TcpStream>) -> bool {
+        Endpoint::is_any_peer_closed(streams.into_iter().map(|stream| &*stream.endpoint))
+    }
+
     /// Removes the socket from the epoll instances of all workers, until a fiber waits for it
     /// again. Call it before another worker takes the connection over, or each input wakes both.
     /// A call that waits for the socket at this moment fails with `ECANCELED`.
