@@ -24,9 +24,8 @@ use kv_process::runtime::date::CLOCK;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_protocol::command::program::MAX_PROGRAMS;
-use kv_protocol::command::since::{EFFECTS_SINCE, KEPT_REPLIES_SINCE, TYPES_SINCE};
 use kv_protocol::command::stop::Stop;
-use kv_protocol::command::{Error, Origin, Program, Refusal};
+use kv_protocol::command::{Error, Origin, Refusal};
 use kv_store::keyspace::{Bounds, ChangeSet, Pending, Store, SubscriberCounts, WriteBatch};
 use kv_store::machine::KvMachine;
 use kv_store::pace::{self, Work};
@@ -36,6 +35,7 @@ use kv_values::tunable::Tunable;
 use raft_core::core::{EntryId, Packer, Term};
 use raft_core::replica::Appender;
 
+use super::dialect::Dialect;
 use super::eviction::Policy;
 use super::operation::{Answer, Operation};
 use super::presence::BlockedClients;
@@ -94,8 +94,8 @@ struct Executor<'a> {
     /// The blocked clients of all nodes.
     blocked_clients: BlockedClients,
     subscriber_counts: SubscriberCounts,
-    /// The term and the version of the application for which both hold.
-    epoch: Option<(Term, u16)>,
+    /// The term and the dialect for which both hold.
+    epoch: Option<(Term, Dialect)>,
 }
 
 /// Executes jobs until the queue is closed.
@@ -156,33 +156,31 @@ impl Executor<'_> {
     fn batch(&mut self, jobs: &mut Jobs, deadline: Instant) -> Result<(), Error> {
         let group = self.group;
         group.await_load(deadline)?;
-        let version = self.group.versions.common();
-        if self.pipeline.is_none() && version >= Program::SINCE {
+        let dialect = self.group.versions.dialect();
+        if self.pipeline.is_none() && dialect.has_time() {
             // A new leader asks for the dates while its first entry is committed.
             group.now(deadline)?;
         }
-        let mut pipeline = self.ready_pipeline(jobs[0].head(), version, deadline)?;
-        // The log of 0.1.0 has no time.
-        let now = if version >= Program::SINCE { group.now(deadline) } else { Ok(0) };
+        let mut pipeline = self.ready_pipeline(jobs[0].head(), dialect, deadline)?;
+        let now = if dialect.has_time() { group.now(deadline) } else { Ok(0) };
         let (pin, summary) = group.keys()?.pin_with_summary();
         if summary.applied_index >= pipeline.appender.next().index {
             // Another entry has taken the next index.
             return Ok(());
         }
-        let epoch = Some((pipeline.appender.next().term, version));
+        let epoch = Some((pipeline.appender.next().term, dialect));
         let has_failed = self.replies.take_failure();
         if has_failed || self.epoch != epoch {
-            self.blocked_clients =
-                BlockedClients::new(group.store.receipts.base(), version >= KEPT_REPLIES_SINCE);
+            self.blocked_clients = BlockedClients::new(group.store.receipts.base(), dialect.keeps_replies());
             self.subscriber_counts = SubscriberCounts::default();
             self.epoch = epoch;
         }
         let result = now.map(|now| {
             let blocked_clients = &mut self.blocked_clients;
             let subscriber_counts = &mut self.subscriber_counts;
-            let events = if version >= TYPES_SINCE { group.setting(EVENTS_SETTING) } else { None };
+            let events = if dialect.has_events() { group.setting(EVENTS_SETTING) } else { None };
             subscriber_counts.events = Events(events.unwrap_or(0) as u16);
-            self.room.begin(group, version);
+            self.room.begin(group, dialect);
             let bounds = Bounds { memory_bytes: self.room.limit, ..group.config.bounds };
             let full_disk = group.host.full_disk();
             let entry_bytes = group.replica().config().max_command_bytes;
@@ -229,7 +227,7 @@ impl Executor<'_> {
                     blocked_clients,
                     room: &mut self.room,
                     trials: has_trials.then_some(&mut self.trials),
-                    version,
+                    dialect,
                     full_disk,
                     entry_bytes,
                     time,
@@ -243,7 +241,7 @@ impl Executor<'_> {
             if has_trials {
                 fiber_runtime::shielded(execute)
             } else if needs_lua {
-                runtime::offload_scripts(Some(&group.script_thread), execute)
+                runtime::offload_scripts(Some(&group.scripts.thread), execute)
             } else {
                 execute()
             }
@@ -258,7 +256,12 @@ impl Executor<'_> {
     }
 
     /// Returns a pipeline on which the job with `head` can be executed.
-    fn ready_pipeline(&mut self, head: &Head, version: u16, deadline: Instant) -> Result<Pipeline, Error> {
+    fn ready_pipeline(
+        &mut self,
+        head: &Head,
+        dialect: Dialect,
+        deadline: Instant,
+    ) -> Result<Pipeline, Error> {
         let replica = self.group.replica();
         let store = &self.group.store;
         let most_pending = store.budget.share();
@@ -277,7 +280,7 @@ impl Executor<'_> {
                         && !self.group.memory.defragmenter.holds_executor()
                         && self.replies.has_room()
                         && pipeline.appender.has_room(head.operations, head.payload_bytes + serving_bytes);
-                    if has_room && pipeline.speculation.admits(head.is_opaque, version) {
+                    if has_room && pipeline.speculation.admits(head.is_opaque, dialect) {
                         return Ok(self.pipeline.take().expect("it is there"));
                     }
                 }
@@ -343,7 +346,7 @@ pub(super) struct JobBatch<'a> {
     room: &'a mut Room,
     /// Set if its scripts run on the fiber of the executor.
     trials: Option<&'a mut Trials>,
-    version: u16,
+    dialect: Dialect,
     full_disk: Option<&'a str>,
     /// The longest entry.
     entry_bytes: usize,
@@ -409,14 +412,14 @@ impl JobBatch<'_> {
     /// Queues the entries and the jobs so far.
     fn flush(&mut self) {
         // With older members the log has commands, which this node executes as they do.
-        let changes = self.write_batch.close().filter(|_| self.version >= EFFECTS_SINCE);
+        let changes = self.write_batch.close().filter(|_| self.dialect.has_effects());
         self.output.flush(changes);
     }
 
     /// Whether an operation may see the pending changes, overtakes no blocked client, and need not
     /// wait for apply or for eviction.
     pub(super) fn takes(&self, is_opaque: bool) -> bool {
-        self.speculation.admits(is_opaque, self.version)
+        self.speculation.admits(is_opaque, self.dialect)
             && !self.blocked_clients.has_ready()
             && self.write_batch.pending_bytes() < self.budget().share()
             && !self.room.is_behind
@@ -432,7 +435,7 @@ impl JobBatch<'_> {
 
     /// Whether its entries have receipts that a node finds which looks up to the end of `term`.
     pub(super) fn leaves_receipts(&self, term: Term) -> bool {
-        self.version >= EFFECTS_SINCE && self.output.appender.next().term <= term
+        self.dialect.has_effects() && self.output.appender.next().term <= term
     }
 
     pub(super) fn budget(&self) -> &Arc<Budget> {
@@ -542,7 +545,7 @@ impl JobBatch<'_> {
             blocked_clients: Some(self.blocked_clients),
             arrived: head.arrived,
             deadline: head.deadline,
-            version: self.version,
+            dialect: self.dialect,
             has_lua: head.needs_lua,
             trials: self.trials.as_deref_mut(),
             texts: None,
@@ -605,7 +608,7 @@ impl JobBatch<'_> {
         if write_batch.entry().is_none() {
             return Appended::Nothing;
         }
-        if self.version < EFFECTS_SINCE {
+        if !self.dialect.has_effects() {
             return self.append_old(operation, answer, is_refused);
         }
         let Origin { request_id, author, .. } = head.origin;

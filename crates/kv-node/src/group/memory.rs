@@ -9,10 +9,10 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_config::stored::{Declared, MEMORY_SETTING, POLICY_SETTING};
 use kv_protocol::command::DatabaseCounts;
-use kv_protocol::command::since::TYPES_SINCE;
 use kv_store::keyspace::Store;
 
 use super::defragmenter::Defragmenter;
+use super::dialect::Dialect;
 use super::eviction::{POLICIES, Policy};
 use super::memory_throttle::MemoryThrottle;
 
@@ -86,9 +86,9 @@ impl MemoryLimit {
         *POLICIES.get(self.store.view().setting(POLICY_SETTING).or(self.own_policy)? as usize)?
     }
 
-    /// The policy for members that understand `version`.
-    pub(super) fn policy_at(&self, version: u16) -> Option<Policy> {
-        if version >= TYPES_SINCE { self.policy() } else { None }
+    /// The policy for members that understand `dialect`.
+    pub(super) fn policy_at(&self, dialect: Dialect) -> Option<Policy> {
+        if dialect.can_evict() { self.policy() } else { None }
     }
 
     /// Whether a policy is set, and there are keys of its kind.

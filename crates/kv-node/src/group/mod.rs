@@ -13,49 +13,35 @@
 //!   as commands.
 //! - `reads`: batches without a write. `scripts`: what runs Lua, and stops it.
 //! - `clock`: the time by which keys expire. `expiry`: their removal.
-//! - `versions`: what all members understand. `memory`: `max_memory`; `eviction`; `budget`.
+//! - `versions`: what all members understand; `dialect`: what the log may therefore contain.
+//! - `memory`: `max_memory`; `eviction`; `budget`.
 //! - `presence`: the blocked clients of all nodes. `load`: the slots that are written most.
 //! - `loading`, `watchdog`: whether this node can serve. `transfer`: a leader that cannot.
 //! - `throttle`: delays writes while a snapshot is late. `defragmenter`: its switch and figures.
 
 mod budget;
-
 mod clock;
-
 mod defragmenter;
-
+mod dialect;
 mod eviction;
-
 mod executor;
-
 mod expiry;
-
 mod job;
-
 mod load;
-
 mod loading;
-
 mod memory;
 pub mod memory_throttle;
 mod names;
-
 mod operation;
 mod options;
-
 mod permits;
-
 mod presence;
-
 mod reads;
-
-pub(crate) mod requests;
-
-mod redis_replicas;
-mod scripts;
 
 pub mod cross_slot;
 mod freezes;
+pub(crate) mod requests;
+mod scripts;
 mod summary;
 mod throttle;
 mod ticks;
@@ -74,7 +60,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Spin, channel};
-use fiber_runtime::{FiberBuilder, OffloadThread, time};
+use fiber_runtime::{FiberBuilder, time};
 use kv_config::stored::Declared;
 use kv_process::background::Failures;
 use kv_process::runtime;
@@ -94,13 +80,13 @@ use job::Job;
 use load::Load;
 use operation::BackgroundTask;
 
+pub(crate) use dialect::Dialect;
 pub use expiry::PERIOD as EXPIRY_PERIOD;
 pub use memory::MemoryLimit;
 pub use operation::{Answer, Answers};
 pub(crate) use operation::{Operation, Operations};
 pub use options::{Forwarding, RequestOptions};
 pub use presence::Sockets;
-pub use redis_replicas::RedisReplicas;
 pub use scripts::Scripts;
 
 /// Batches that wait for the executor. Beyond it clients wait for room.
@@ -171,9 +157,7 @@ pub struct Group {
     host: Box<dyn Host>,
     jobs: channel::Sender<Box<dyn Task>>,
     queue: channel::Receiver<Box<dyn Task>>,
-    scripts: Scripts,
-    /// Runs the executor's scripts. It has its own virtual machine, and its own heap.
-    pub script_thread: OffloadThread,
+    pub scripts: Scripts,
     pub memory: MemoryLimit,
     pub versions: versions::Versions,
     measured: Spin<[Charge; 3]>,
@@ -182,7 +166,6 @@ pub struct Group {
     pub throttle: throttle::Throttle,
     pub permits: permits::Permits,
     pub sockets: Arc<Sockets>,
-    pub redis_replicas: RedisReplicas,
     /// See [`Group::round_trip`], in microseconds.
     round_trip_us: AtomicU64,
     liveness: Arc<watchdog::Liveness>,
@@ -214,10 +197,8 @@ impl Group {
             jobs,
             queue,
             scripts,
-            script_thread: OffloadThread::new("kv-scripts"),
             has_caught_up: AtomicBool::new(false),
             load: Load::new(),
-            redis_replicas: RedisReplicas::default(),
             throttle: Default::default(),
             permits: Default::default(),
             sockets: Arc::default(),

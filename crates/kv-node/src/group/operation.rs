@@ -340,7 +340,7 @@ impl Operation for BackgroundTask {
 
     fn execute(&self, write_batch: &mut WriteBatch<'_>, context: &mut Context<'_>) -> Answer<BackgroundTask> {
         match self {
-            BackgroundTask::Time if context.version < Program::SINCE => {
+            BackgroundTask::Time if !context.dialect.has_time() => {
                 return Err(Error::refused(Refusal::Skipped));
             }
             BackgroundTask::Time => write_batch.log_time(),

@@ -18,6 +18,7 @@ use kv_store::redis::WRONG_TYPE;
 use kv_values::budget::{Budget, Part, SMALL_BYTES, Scratch};
 use kv_values::contain::contain;
 
+use super::dialect::Dialect;
 use super::operation::{Answer, BackgroundTask, Operation};
 use super::requests::NOT_ROUTED;
 use super::scripts::Context;
@@ -71,7 +72,7 @@ impl Group {
             blocked_clients: None,
             arrived: time::recent(),
             deadline: options.deadline,
-            version: if has_lua { self.versions.common() } else { 0 },
+            dialect: if has_lua { self.versions.dialect() } else { Dialect::default() },
             has_lua,
             trials: None,
             texts: None,

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use kv_protocol::command::backend::answer_bytes;
 use kv_protocol::command::effect::{Effect, Remembered};
 use kv_protocol::command::program::encode_replies;
-use kv_protocol::command::since::EFFECTS_SINCE;
 use kv_protocol::command::{
     Call, Command, CommandError, Condition, Error, Outcome, Program, Read, ReadOutcome, Reply, Request,
     Response, Session, Write,
@@ -66,7 +65,7 @@ impl Operation for Request {
             && let Admission::Answered(outcome) =
                 sessions::admit(write_batch.session(session.client_id), *session, change)
         {
-            if context.version < EFFECTS_SINCE {
+            if !context.dialect.has_effects() {
                 // Only the log knows the sessions then, see `Operation::is_opaque`.
                 write_batch.claim_revision();
             }

@@ -13,10 +13,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Semaphore, Spin};
-use fiber_runtime::{no_yield, sim, time};
+use fiber_runtime::{OffloadThread, no_yield, sim, time};
 use kv_config::Password;
 use kv_process::runtime::date::CLOCK;
-use kv_protocol::command::since::RESERVED_SINCE;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::{Error, Program, Refusal, Reply};
 use kv_script::{self, ScriptLimits, trial};
@@ -28,6 +27,7 @@ use kv_store::redis::session::{Environment, FindPermit, Listener, Session};
 use kv_store::redis::{self, Reach, Route};
 
 use super::Group;
+use super::dialect::Dialect;
 use super::presence::BlockedClients;
 use crate::group::cross_slot::CrossSlotCounters;
 pub(super) use trials::Trials;
@@ -51,6 +51,8 @@ pub struct Scripts {
     cross_slot: Arc<CrossSlotCounters>,
     users: Arc<Cache>,
     pub(super) readers: Semaphore,
+    /// Runs the executor's scripts. It has its own virtual machine, and its own heap.
+    pub thread: OffloadThread,
     running: Spin<Vec<Running>>,
 }
 
@@ -86,6 +88,7 @@ impl Scripts {
             cross_slot,
             users: Arc::default(),
             readers: Semaphore::new(MAX_READERS),
+            thread: OffloadThread::new("kv-scripts"),
             running: Spin::default(),
         }
     }
@@ -126,7 +129,7 @@ impl Scripts {
                 budget: write_batch.budget().cloned().unwrap_or_default(),
             },
             reach: (!is_one_script).then(|| Reach::Within(Route::of(program, false))).into(),
-            keeps: context.version >= RESERVED_SINCE,
+            keeps: context.dialect.keeps_scripts(),
             environment: Arc::clone(&self.environment),
             rights: if let Program::Limited { user, .. } = program { Some(self.rights(user)) } else { None },
             notes: Default::default(),
@@ -146,7 +149,7 @@ impl Scripts {
             return Err(Error::refused(Refusal::Overloaded));
         }
         notes.counts.iter().for_each(|count| self.environment.count(count));
-        if context.version >= RESERVED_SINCE && !notes.texts.is_empty() {
+        if context.dialect.keeps_scripts() && !notes.texts.is_empty() {
             context.texts.get_or_insert_default().extend(notes.texts);
         }
         if let Some(effect) = notes.cross_slot_effect {
@@ -227,8 +230,7 @@ pub struct Context<'a> {
     /// When its batch came to the group.
     pub(super) arrived: Instant,
     pub(super) deadline: Instant,
-    /// The version of the application that all members understand.
-    pub(super) version: u16,
+    pub(super) dialect: Dialect,
     /// Whether this thread may run scripts.
     pub(super) has_lua: bool,
     /// Set if scripts run on the fiber of the executor.

@@ -13,6 +13,8 @@ use kv_store::machine::KvMachine;
 use raft_core::core::{Member, Membership, NodeId};
 use raft_core::replica::Replica;
 
+use super::dialect::Dialect;
+
 /// The versions of the members, as one node knows them.
 pub struct Versions {
     id: NodeId,
@@ -32,6 +34,10 @@ impl Versions {
     #[inline]
     pub fn common(&self) -> u16 {
         self.common_among(&self.replica.get().map(Replica::members).unwrap_or_default())
+    }
+
+    pub(super) fn dialect(&self) -> Dialect {
+        Dialect(self.common())
     }
 
     /// The version that all of `members` understand.

@@ -211,7 +211,7 @@ impl StatusReporter {
     }
 
     fn write_way_back(&self, text: &mut Text<'_>) {
-        let is_linked = self.group.way_back().map(|(_, is_linked)| is_linked);
+        let is_linked = self.way_back().map(|(_, is_linked)| is_linked);
         text.gauge(
             "kv_way_back_expected",
             "1 from a takeover until a failback or the end of the migration.",

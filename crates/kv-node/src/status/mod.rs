@@ -1,6 +1,7 @@
 //! Where the node stands: `/status`, `/readyz` and `/metrics`.
 
 mod exposition;
+mod redis_replicas;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -27,6 +28,7 @@ use crate::storage::space::Space;
 use crate::topology::check_result::CheckResult;
 use crate::topology::inquiries::Inquiries;
 use crate::verdict::Vitals;
+pub use redis_replicas::RedisReplicas;
 
 pub struct StatusReporter {
     pub config: Arc<Config>,
@@ -55,6 +57,7 @@ pub struct Reported {
     archive: Spin<(ArchiveStatus, u64, Option<Instant>)>,
     /// The requests in the last sample of the dashboard, and those of them that have failed.
     requests: Spin<(u64, u64)>,
+    pub redis_replicas: RedisReplicas,
 }
 
 impl StatusReporter {
@@ -137,7 +140,7 @@ impl StatusReporter {
             failing_jobs: failures.iter().map(|it| (it.job.name().to_owned(), it.to_string())).collect(),
             is_sharded: self.group.store.routes().is_some(),
             is_loading: self.group.loading.is_loading(),
-            way_back: self.group.way_back(),
+            way_back: self.way_back(),
         }
     }
 

@@ -21,14 +21,14 @@ use kv_node::forward::leaders::LeaderCache;
 use kv_node::forward::reads::{FollowerReads, LocalReads};
 use kv_node::forward::scan::Scanner;
 use kv_node::group::cross_slot::CrossSlotCounters;
-use kv_node::group::{Answer, Answers, Group, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
+use kv_node::group::{Answer, Answers, Group, MemoryLimit, RequestOptions, Sockets};
 use kv_node::peers::broadcast::Heard;
 use kv_node::peers::connections::Peers;
 use kv_node::peers::health::FailureDetector;
 use kv_node::peers::view::MemberView;
 use kv_node::shards::clerks::ClerkRouter;
 use kv_node::shards::{Port, Shards};
-use kv_node::status::StatusReporter;
+use kv_node::status::{RedisReplicas, StatusReporter};
 use kv_node::topology::replica_sets::Topology;
 use kv_process::net::stream::Stream;
 use kv_protocol::command::since::USERS_SINCE;
@@ -247,7 +247,7 @@ impl Cluster for Api {
     }
 
     fn redis_replicas(&self) -> &RedisReplicas {
-        &self.group.redis_replicas
+        &self.reporter.reported.redis_replicas
     }
 
     fn check_loaded(&self) -> Result<(), Error> {

@@ -18,12 +18,12 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::time;
 use kv_process::background::Job;
-use kv_protocol::command::since::SET_BACK_SINCE;
 use kv_protocol::command::{Error, ReadMode, Refusal, program};
 use kv_store::per_thread::PerThread;
 use raft_core::core::{Member, Term};
 
 use super::Group;
+use super::dialect::Dialect;
 use rule::{Facts, Moment, Setting, TOLERANCE_MS};
 
 /// Pause between two looks at the date, and between two comparisons while it is in doubt.
@@ -167,7 +167,7 @@ impl Group {
     fn gather_dates(&self, setting: Option<Setting>, until: Instant) -> Result<Facts, Error> {
         let members = self.replica().members();
         let votes = |id| members.get(id).is_some_and(Member::votes);
-        let is_upgraded = self.versions.common_among(&members) >= SET_BACK_SINCE;
+        let is_upgraded = Dialect(self.versions.common_among(&members)).can_set_time_back();
         let timeout = if is_upgraded {
             self.leader_timeout()
         } else {

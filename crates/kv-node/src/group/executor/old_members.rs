@@ -1,7 +1,6 @@
 //! What the executor does beside members before 0.3.0. Their log has commands instead of effects,
 //! and they may give an [opaque](Operation::is_opaque) command another outcome than the executor.
 
-use kv_protocol::command::since::EFFECTS_SINCE;
 use kv_protocol::command::stop::Stop;
 use kv_store::keyspace::Store;
 use kv_store::keyspace::write_batch::MAX_WORK;
@@ -9,6 +8,7 @@ use kv_store::legacy;
 use raft_core::core::Index;
 
 use super::{Appended, JobBatch};
+use crate::group::dialect::Dialect;
 use crate::group::operation::{Answer, Operation};
 
 /// Whether the pending changes of a pipeline include those of an opaque operation.
@@ -23,8 +23,8 @@ impl Speculation {
 
     /// Whether an operation may see the pending changes: they are certain, or the log decides about
     /// this operation, too.
-    pub(super) fn admits(&self, is_opaque: bool, version: u16) -> bool {
-        !self.0 || (is_opaque && version < EFFECTS_SINCE)
+    pub(super) fn admits(&self, is_opaque: bool, dialect: Dialect) -> bool {
+        !self.0 || (is_opaque && !dialect.has_effects())
     }
 }
 
@@ -42,10 +42,10 @@ impl JobBatch<'_> {
         let command = if is_refused || answer.is_err() { None } else { operation.old_command(answer) };
         let entry = match command {
             Some(command) => {
-                Ok(legacy::write_entry(self.version, time, write_batch.bounds().value_bytes, command))
+                Ok(legacy::write_entry(self.dialect.0, time, write_batch.bounds().value_bytes, command))
             }
             None if write_batch.remembers() => return Appended::Nothing,
-            None => legacy::effects_entry(self.version, time, write_batch.entry().expect("it has effects")),
+            None => legacy::effects_entry(self.dialect.0, time, write_batch.entry().expect("it has effects")),
         };
         let entry = entry.and_then(|entry| {
             let fits = entry.len() <= self.entry_bytes && write_batch.work() <= MAX_WORK;

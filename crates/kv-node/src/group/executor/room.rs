@@ -6,6 +6,7 @@ use kv_protocol::command::DatabaseCounts;
 
 use super::{Executor, IDLE, JobBatch, PAUSE};
 use crate::group::Group;
+use crate::group::dialect::Dialect;
 use crate::group::eviction::{Evicted, Policy, Pool};
 use crate::group::operation::BackgroundTask;
 use crate::group::options::RequestOptions;
@@ -27,8 +28,8 @@ impl Room {
     }
 
     /// Takes the settings for a batch.
-    pub(super) fn begin(&mut self, group: &Group, version: u16) {
-        let policy = group.memory.policy_at(version);
+    pub(super) fn begin(&mut self, group: &Group, dialect: Dialect) {
+        let policy = group.memory.policy_at(dialect);
         if policy != self.policy() {
             self.pool = policy.map(Pool::new);
         }
@@ -42,7 +43,7 @@ impl Executor<'_> {
     pub(super) fn continue_eviction(&mut self, is_idle: bool) {
         let group = self.group;
         let has_new_settings = || {
-            let policy = group.memory.policy_at(group.versions.common());
+            let policy = group.memory.policy_at(group.versions.dialect());
             policy.is_some()
                 && (policy, group.memory.enforced_limit()) != (self.room.policy(), self.room.limit)
         };

@@ -121,7 +121,7 @@ fn release_and_list(group: &Group) -> Vec<Vec<Area>> {
         kv_alloc::areas()
     }
     let mut areas = on_each_worker(own_areas);
-    areas.push(group.script_thread.offload(own_areas));
+    areas.push(group.scripts.thread.offload(own_areas));
     areas
 }
 

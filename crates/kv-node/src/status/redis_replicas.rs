@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{random, time};
 
-use super::Group;
+use super::StatusReporter;
 
 /// Time without an acknowledgement after which a replica does not count. A replica sends one each
 /// second.
@@ -43,15 +43,15 @@ impl Drop for RedisReplica<'_> {
     }
 }
 
-impl Group {
+impl StatusReporter {
     /// The address of the server that is the way back, and whether it follows this node.
-    pub(crate) fn way_back(&self) -> Option<(String, bool)> {
-        let way_back = self.store.view().way_back()?;
+    pub(super) fn way_back(&self) -> Option<(String, bool)> {
+        let way_back = self.group.store.view().way_back()?;
         let now = time::now();
         let is_it = |(name, heard): &(String, Instant)| {
             Some(name) == way_back.replica.as_ref() && now < *heard + SILENCE
         };
-        let is_linked = self.redis_replicas.0.lock(|all| all.values().any(is_it));
+        let is_linked = self.reported.redis_replicas.0.lock(|all| all.values().any(is_it));
         Some((way_back.address, is_linked))
     }
 }
