@@ -177,6 +177,7 @@ impl Executor<'_> {
         }
         let result = now.map(|now| {
             let blocked_clients = &mut self.blocked_clients;
+            blocked_clients.begin_batch();
             let subscriber_counts = &mut self.subscriber_counts;
             let events = if dialect.has_events() { group.setting(EVENTS_SETTING) } else { None };
             subscriber_counts.events = Events(events.unwrap_or(0) as u16);

@@ -86,7 +86,7 @@ pub use memory::MemoryLimit;
 pub use operation::{Answer, Answers};
 pub(crate) use operation::{Operation, Operations};
 pub use options::{Forwarding, RequestOptions};
-pub use presence::Sockets;
+pub use presence::{RequestIds, Sockets};
 pub use scripts::Scripts;
 
 /// Batches that wait for the executor. Beyond it clients wait for room.

@@ -192,8 +192,8 @@ impl ClientConnection<'_> {
     }
 
     /// Sends a reply that has taken something. That is given back unless all of it is sent.
-    fn send_taken(&mut self, wait: Wait) -> Result<(), Disconnected> {
-        if self.stream.is_peer_closed() {
+    fn send_taken(&mut self, mut wait: Wait) -> Result<(), Disconnected> {
+        if wait.is_undeliverable() {
             return Err(Disconnected);
         }
         if let (Some(push_handle), Replies::Sent) = (&self.push_handle, self.replies) {

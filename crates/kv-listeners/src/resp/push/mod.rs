@@ -28,6 +28,7 @@
 pub(super) mod blocked;
 pub(super) mod burst;
 pub(super) mod delivery;
+mod departures;
 pub(super) mod orphans;
 pub(super) mod queue;
 pub(super) mod redirects;

@@ -71,6 +71,11 @@ impl Wait {
         self.request().taken.is_some()
     }
 
+    /// Whether the client is gone, now that its reply is there. It may yield.
+    pub(in crate::resp) fn is_undeliverable(&mut self) -> bool {
+        self.request().is_undeliverable()
+    }
+
     /// Notes that the client may have the reply.
     pub(in crate::resp) fn note_sent(mut self) {
         self.request().taken = None;

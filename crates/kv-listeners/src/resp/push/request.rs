@@ -21,6 +21,7 @@ use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, decode_reply, encode_rep
 use kv_store::redis::{Needs, borrow, give_back};
 
 use super::blocked::{End, Mailbox};
+use super::departures;
 use super::registrar::{Registrar, unexpected};
 use super::registration::{Grant, Registration, number, number_words};
 use crate::resp::reply::Answer;
@@ -134,6 +135,11 @@ impl BlockingRequest {
     /// Whether it may be dropped.
     pub(in crate::resp) fn is_finished(&self) -> bool {
         self.state == State::Free && self.taken.is_none()
+    }
+
+    /// Whether the client is gone, now that its reply is there. It may yield.
+    pub(super) fn is_undeliverable(&self) -> bool {
+        departures::has_left(&self.registrar.blocked.sockets, self.number)
     }
 
     /// For logs.

@@ -31,6 +31,7 @@
 //! cheaper, but a snapshot drops receipts, and a node that was cut off could then neither deliver
 //! the element nor give it back. The element is in the log twice, and in memory for another 0.2 s.
 
+mod lookahead;
 mod queues;
 mod registrations;
 mod serving;
@@ -50,11 +51,12 @@ use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, PRESENCE, decode_reply, 
 use kv_store::redis::{self, Words, give_back};
 use raft_core::core::NodeId;
 
+use lookahead::Lookahead;
 use queues::{QueueName, Queues, State, Waiter};
 pub(crate) use registrations::Counts;
 use registrations::Registrations;
 pub(super) use registrations::TICK;
-pub use sockets::Sockets;
+pub use sockets::{RequestIds, Sockets};
 
 /// A reply that its node never confirms expires after this time.
 const REPLY_TTL: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -65,6 +67,7 @@ const REPLY_TTL: Duration = Duration::from_secs(7 * 24 * 3600);
 pub(super) struct BlockedClients {
     registrations: Registrations,
     queues: Queues,
+    lookahead: Lookahead,
     /// Waiters so far.
     turns: u64,
 }
@@ -81,6 +84,10 @@ impl BlockedClients {
             registrations: Registrations::new(own_base, can_keep_replies),
             ..BlockedClients::default()
         }
+    }
+
+    pub(super) fn begin_batch(&mut self) {
+        self.lookahead.begin_batch();
     }
 
     pub(super) fn counts(&self) -> Counts {

@@ -114,8 +114,14 @@ impl BlockedClients {
             let tick = self.registrations.now();
             match step {
                 Step::Take if write_batch.effect_bytes() > 0 => return,
-                Step::Take if sockets.has_left(request_id) => self.dismiss(write_batch, request_id),
-                Step::Take => return self.take(write_batch, request_id, fits),
+                Step::Take => {
+                    let next = queue.asleep.values().copied();
+                    let has_left = self.lookahead.check(request_id, next, |some| sockets.has_any_left(some));
+                    if !has_left {
+                        return self.take(write_batch, request_id, fits);
+                    }
+                    self.dismiss(write_batch, request_id);
+                }
                 Step::Read(readers) => self.read(write_batch, request_id, readers),
                 Step::Offer => {
                     let queue = name.clone();

@@ -8,11 +8,18 @@ use std::sync::Weak;
 use fiber_runtime::sync::Spin;
 use kv_process::net::stream::Stream;
 use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
+
+/// The requests whose sockets are checked together.
+pub type RequestIds = SmallVec<[u64; Sockets::MAX_CHECKED]>;
 
 #[derive(Default)]
 pub struct Sockets(Spin<FxHashMap<u64, Weak<Stream>>>);
 
 impl Sockets {
+    /// More sockets would save little, and one that has closed spoils the check for all.
+    pub const MAX_CHECKED: usize = 16;
+
     #[inline]
     pub fn insert(&self, request_id: u64, socket: Weak<Stream>) {
         self.0.lock(|all| all.insert(request_id, socket));
@@ -26,7 +33,13 @@ impl Sockets {
     /// Whether the request ID is of this node, and its client has left.
     #[inline]
     pub fn has_left(&self, request_id: u64) -> bool {
-        let Some(socket) = self.0.lock(|all| all.get(&request_id).map(Weak::upgrade)) else { return false };
-        socket.is_none_or(|socket| socket.is_peer_closed())
+        self.has_any_left(&[request_id])
+    }
+
+    /// Whether the client of one of the requests [has left](Sockets::has_left).
+    pub fn has_any_left(&self, request_ids: &[u64]) -> bool {
+        let streams: Option<SmallVec<[_; Sockets::MAX_CHECKED]>> =
+            self.0.lock(|all| request_ids.iter().filter_map(|id| all.get(id)).map(Weak::upgrade).collect());
+        streams.is_none_or(|streams| Stream::is_any_peer_closed(&streams))
     }
 }

@@ -132,6 +132,27 @@ fn a_job_that_is_pushed_after_a_worker_left_goes_to_the_next_one() {
 }
 
 #[test]
+fn a_burst_of_jobs_skips_the_workers_whose_close_arrives_with_it() {
+    scenario(Layout::default(), |cluster| {
+        let leader = cluster.leader(0);
+        let mut producer = leader.connect();
+        let mut workers = Vec::from_iter((0..24).map(|_| block(&leader, "BLPOP jobs 0")));
+        // After a large burst, a small one checks the sockets of more workers than it serves.
+        for (jobs, leaving) in [(8, None), (2, None), (4, Some(1)), (4, Some(0)), (3, Some(2))] {
+            leader.freeze();
+            drop(leaving.map(|index| workers.remove(index)));
+            producer.send(&format!("RPUSH jobs{}", " job".repeat(jobs)));
+            time::sleep(Duration::from_millis(10));
+            leader.thaw();
+            producer.reply();
+            workers.drain(..jobs).for_each(|mut worker| assert_job(&mut worker, MOMENT));
+        }
+        assert_eq!(leader.metric("kv_undelivered_replies_total"), 0.0, "nothing was taken for them");
+        await_idle(cluster);
+    });
+}
+
+#[test]
 fn a_pop_that_arrives_with_the_close_of_its_connection_takes_nothing() {
     scenario(Layout::default(), |cluster| {
         let mut producer = cluster.leader(0).connect();
