@@ -68,7 +68,7 @@ impl Preference {
     pub(super) fn work(&mut self, core: &mut Core, transport: &dyn Transport, now: Instant) {
         self.watch(core, now);
         if core.role() != Role::Leader {
-            self.trials.clear();
+            self.end_trials();
             self.transferee = None;
             return;
         }
@@ -85,6 +85,13 @@ impl Preference {
             let id = self.id;
             tracing::info!(%id, heir = %transferee, "transferring the leadership to a member of higher priority");
             self.transferee = Some(transferee);
+        }
+    }
+
+    fn end_trials(&mut self) {
+        // Each round comes here, and clearing an empty tree is not free.
+        if !self.trials.is_empty() {
+            self.trials.clear();
         }
     }
 
@@ -120,7 +127,7 @@ impl Preference {
         let rests = |id| self.rests.get(&id).is_some_and(|rest| now < rest.end);
         let better = |member: &&Member| member.votes() && member.priority > own && !rests(member.id);
         if members.is_joint() || !members.members().iter().any(|member| better(&member)) {
-            self.trials.clear();
+            self.end_trials();
             return None;
         }
         let status = core.status();

@@ -36,7 +36,10 @@ impl Promoter {
         let members = core.membership();
         if core.role() != Role::Leader || members.is_joint() || !members.members().iter().any(|it| waits(&it))
         {
-            self.rounds.clear();
+            // Each round comes here, and clearing an empty tree is not free.
+            if !self.rounds.is_empty() {
+                self.rounds.clear();
+            }
             return None;
         }
         let status = core.status();
