@@ -233,13 +233,14 @@ impl ClientConnection<'_> {
         let error = match spec.run {
             Run::Read(_) | Run::Write(_) => {
                 self.session.note_reads(self.server, self.connection.id, spec, words);
-                let row = Row::of(spec);
-                let command = self.checked(batch, request, row);
                 if spec.has(BLOCKING)
                     && let Some(timeout) = blocking::timeout_of(spec, &words.borrowed())
                 {
+                    self.note_keys(spec, batch, request);
                     return Next::Block(spec, timeout);
                 }
+                let row = Row::of(spec);
+                let command = self.checked(batch, request, row);
                 self.add_command(Received::new(batch.input().clone(), command), planned);
                 planned.steps.push(step(None));
                 let is_plain = spec.id == spec.command_id && spec.subcommands.is_empty();
