@@ -7,7 +7,7 @@
 use std::cell::{OnceCell, RefCell};
 use std::ptr;
 use std::rc::{Rc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use fiber_runtime::time;
 use kv_node::group::{RequestIds, Sockets};
@@ -15,10 +15,6 @@ use kv_values::tunable::Tunable;
 
 /// With fewer other fibers ready to run, a connection checks its socket alone.
 const MIN_READY: Tunable = Tunable::new(2, &[2, 0]);
-
-/// A connection that runs this long after a shared check makes its own. It is about the time to
-/// write [`Sockets::MAX_CHECKED`] replies.
-const MAX_AGE: Duration = Duration::from_micros(250);
 
 thread_local! {
     /// The check that connections of this worker may join.
@@ -53,7 +49,7 @@ pub(super) fn has_left(sockets: &Sockets, request_id: u64) -> bool {
         false => Found::AllPresent { at: now },
     });
     match found {
-        Found::AllPresent { at } if now < *at + MAX_AGE => false,
+        Found::AllPresent { at } if now < *at + Sockets::MAX_CHECK_AGE => false,
         _ => sockets.has_left(request_id),
     }
 }
@@ -69,6 +65,7 @@ impl Check {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+    use std::time::Duration;
 
     use fiber_runtime::net::TcpListener;
     use fiber_runtime::sync::Barrier;
@@ -123,7 +120,7 @@ mod tests {
     fn a_connection_that_runs_late_checks_again() {
         let leave_and_work = |streams: &mut Vec<Arc<Stream>>| {
             streams.remove(1);
-            let until = Instant::now() + MAX_AGE;
+            let until = Instant::now() + Sockets::MAX_CHECK_AGE;
             while Instant::now() < until {}
         };
         assert_eq!(check_four(|_| (), leave_and_work), [false, true, false, false]);

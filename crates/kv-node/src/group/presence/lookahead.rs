@@ -1,7 +1,10 @@
 //! `Lookahead`: checks the sockets of the next clients of a queue together with the first one.
 //!
-//! The result holds for one batch of the executor, because all its pushes have arrived before. If a
-//! client leaves during the batch, its element is given back.
+//! The result holds for one batch of the executor, because all its pushes have arrived before. It
+//! also expires after [`Sockets::MAX_CHECK_AGE`]: a script may take long, and an entry cannot be
+//! given back once its consumer group has read further.
+
+use std::time::Instant;
 
 use super::{RequestIds, Sockets};
 
@@ -9,9 +12,11 @@ use super::{RequestIds, Sockets};
 pub(super) struct Lookahead {
     /// The clients that were checked ahead, and are not served yet.
     present: RequestIds,
+    /// When `present` expires.
+    expires: Option<Instant>,
     /// The number of clients that this batch has asked about.
     asked: usize,
-    /// That number in the last batch that had any.
+    /// The number of clients that the last batch with any has asked about.
     expected: usize,
     /// A client has left, and would spoil further checks of this batch.
     is_off: bool,
@@ -29,9 +34,14 @@ impl Lookahead {
         &mut self,
         request_id: u64,
         queue: impl Iterator<Item = u64>,
+        now: Instant,
         has_any_left: impl Fn(&[u64]) -> bool,
     ) -> bool {
         self.asked += 1;
+        if self.present.is_empty() || self.expires <= Some(now) {
+            self.present.clear();
+            self.expires = Some(now + Sockets::MAX_CHECK_AGE);
+        }
         if let Some(index) = self.present.iter().position(|it| *it == request_id) {
             self.present.swap_remove(index);
             return false;
@@ -63,9 +73,10 @@ mod tests {
     /// Serves `clients` in one batch. Returns the number of sockets in each check.
     fn serve(lookahead: &mut Lookahead, clients: impl Iterator<Item = u64>, gone: Option<u64>) -> Vec<usize> {
         let checks = RefCell::new(Vec::new());
+        let now = Instant::now();
         lookahead.begin_batch();
         for client in clients {
-            let has_left = lookahead.check(client, client.., |some| {
+            let has_left = lookahead.check(client, client.., now, |some| {
                 checks.borrow_mut().push(some.len());
                 gone.is_some_and(|gone| some.contains(&gone))
             });
@@ -86,6 +97,14 @@ mod tests {
         let mut lookahead = Lookahead { expected: 10, ..Lookahead::default() };
         assert_eq!(serve(&mut lookahead, 0..4, None), [10]);
         assert_eq!(serve(&mut lookahead, 4..8, Some(6)), [4, 1, 1, 1, 1]);
+    }
+
+    #[test]
+    fn a_client_that_leaves_during_a_long_operation_of_the_batch_is_noticed() {
+        let mut lookahead = Lookahead { expected: 10, ..Lookahead::default() };
+        let began = Instant::now();
+        assert!(!lookahead.check(0, 0.., began, |_| false));
+        assert!(lookahead.check(1, 1.., began + Sockets::MAX_CHECK_AGE, |some| some.contains(&1)));
     }
 
     #[test]

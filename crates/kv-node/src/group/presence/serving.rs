@@ -4,6 +4,7 @@
 //! does not depend on how many clients go on waiting.
 
 use bytes::Bytes;
+use fiber_runtime::time;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::{Call, Reply};
 use kv_store::keyspace::WriteBatch;
@@ -116,7 +117,9 @@ impl BlockedClients {
                 Step::Take if write_batch.effect_bytes() > 0 => return,
                 Step::Take => {
                     let next = queue.asleep.values().copied();
-                    let has_left = self.lookahead.check(request_id, next, |some| sockets.has_any_left(some));
+                    let has_left = self
+                        .lookahead
+                        .check(request_id, next, time::now(), |some| sockets.has_any_left(some));
                     if !has_left {
                         return self.take(write_batch, request_id, fits);
                     }

@@ -4,6 +4,7 @@
 //! reach the executor before the fiber of a connection has noticed its end.
 
 use std::sync::Weak;
+use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
 use kv_process::net::stream::Stream;
@@ -19,6 +20,10 @@ pub struct Sockets(Spin<FxHashMap<u64, Weak<Stream>>>);
 impl Sockets {
     /// More sockets would save little, and one that has closed spoils the check for all.
     pub const MAX_CHECKED: usize = 16;
+
+    /// The time for which a check of several sockets holds. It is about the time to write
+    /// [`Sockets::MAX_CHECKED`] replies.
+    pub const MAX_CHECK_AGE: Duration = Duration::from_micros(250);
 
     #[inline]
     pub fn insert(&self, request_id: u64, socket: Weak<Stream>) {
@@ -38,8 +43,15 @@ impl Sockets {
 
     /// Whether the client of one of the requests [has left](Sockets::has_left).
     pub fn has_any_left(&self, request_ids: &[u64]) -> bool {
-        let streams: Option<SmallVec<[_; Sockets::MAX_CHECKED]>> =
-            self.0.lock(|all| request_ids.iter().filter_map(|id| all.get(id)).map(Weak::upgrade).collect());
-        streams.is_none_or(|streams| Stream::is_any_peer_closed(&streams))
+        // The last reference closes its socket, so none is dropped under the lock.
+        let mut streams = SmallVec::<[_; Sockets::MAX_CHECKED]>::new();
+        let are_open = self.0.lock(|all| {
+            for socket in request_ids.iter().filter_map(|id| all.get(id)) {
+                let Some(stream) = socket.upgrade() else { return false };
+                streams.push(stream);
+            }
+            true
+        });
+        !are_open || Stream::is_any_peer_closed(&streams)
     }
 }
