@@ -1,7 +1,7 @@
 //! `Dialect`: what the log may contain beside members of older releases.
 //!
-//! The leader's code asks these questions and compares no versions. When all members run this
-//! release, each answer is yes. `executor/old_members.rs` writes the entries of older dialects.
+//! The code that writes entries asks these questions and compares no versions. When all members run
+//! this release, each answer is yes. `executor/old_members.rs` writes entries of older dialects.
 
 use kv_protocol::command::Program;
 use kv_protocol::command::since::{
