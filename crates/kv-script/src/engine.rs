@@ -76,11 +76,11 @@ impl Engine {
     /// Ends a script, and collects its garbage if that is much. Returns whether the machine can run
     /// further scripts.
     pub(crate) fn end(&mut self) -> bool {
-        let growth = meter::end(&self.lua);
+        let mut bytes = self.lua.used_memory();
+        let growth = meter::end(bytes);
         if meter::stopped().is_some() {
             return false;
         }
-        let mut bytes = self.lua.used_memory();
         if growth >= LARGE_BYTES || bytes > KEPT_BYTES {
             let collected = self.runner.forget_words().and_then(|()| self.lua.gc_collect());
             bytes = self.lua.used_memory();

@@ -5,6 +5,7 @@
 //! call for each string and each table write. Large inputs take that slower path.
 
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -78,7 +79,17 @@ pub fn now(clock: Clock) -> Instant {
 
 /// Begins a script.
 pub(crate) fn begin(lua: &Lua, limits: &ScriptLimits) {
-    LIMITS.with_borrow_mut(|own| *own = Some(limits.clone()));
+    LIMITS.with_borrow_mut(|own| match own {
+        // Most scripts of a thread share both, and a clone would take four atomic operations.
+        Some(own) if Arc::ptr_eq(&own.killed, &limits.killed) && Arc::ptr_eq(&own.budget, &limits.budget) => {
+            let ScriptLimits { clock, until, killed: _, budget: _, is_reader, is_trial } = *limits;
+            own.clock = clock;
+            own.until = until;
+            own.is_reader = is_reader;
+            own.is_trial = is_trial;
+        }
+        _ => *own = Some(limits.clone()),
+    });
     BASE.set(lua.used_memory());
     GROWTH.set(0);
     // A machine can reach its limit between two charges, so the limits of all fit into the budget.
@@ -87,10 +98,11 @@ pub(crate) fn begin(lua: &Lua, limits: &ScriptLimits) {
     lua.set_memory_limit(LIMIT.get()).expect("the virtual machine has had a limit before");
 }
 
-/// Ends the charge for the memory of a script. Returns by how much the virtual machine has grown.
-pub(crate) fn end(lua: &Lua) -> usize {
+/// Ends the charge for the memory of a script, after which the virtual machine has `used_bytes`.
+/// Returns by how much that has grown.
+pub(crate) fn end(used_bytes: usize) -> usize {
     SCRATCH.take();
-    let growth = lua.used_memory().saturating_sub(BASE.replace(usize::MAX));
+    let growth = used_bytes.saturating_sub(BASE.replace(usize::MAX));
     budget::note_peak(growth);
     growth
 }

@@ -111,6 +111,7 @@ impl<T: Operation> Task for Job<T> {
             return true;
         }
         let began = time::recent();
+        let turn_end = began + TURN;
         let mut bytes = 0;
         let mut work = 0;
         let mut logged = 0;
@@ -131,7 +132,7 @@ impl<T: Operation> Task for Job<T> {
                 batch.prefetch(&operations[position..operations.len().min(position + PREFETCHED)]);
             }
             let is_timed = self.head.needs_lua || work >= TIMED_WORK;
-            let is_long = work >= TURN_WORK || (is_timed && time::now() >= began + TURN);
+            let is_long = work >= TURN_WORK || (is_timed && time::now() >= turn_end);
             if position > 0 && (bytes >= reply_bytes || is_long || !batch.takes(operation.is_opaque())) {
                 break;
             }

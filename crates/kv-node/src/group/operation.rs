@@ -291,7 +291,9 @@ impl Operation for Program {
 
 #[inline]
 fn is_kill(program: &Program) -> bool {
-    program.needs().lua && is_one_of(program, &["script|kill", "function|kill"])
+    // Both have two words, and a command that runs a script has more.
+    let has_more_words = matches!(program, Program::Received(it) if it.count() > 2);
+    !has_more_words && program.needs().lua && is_one_of(program, &["script|kill", "function|kill"])
 }
 
 /// Whether a program is one valid request for one of these rows.

@@ -7,6 +7,7 @@
 mod trials;
 
 use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -119,11 +120,11 @@ impl Scripts {
         write_batch.limit_time(CLOCK, limit.min(most), Stop::Late);
         let is_function = name.starts_with("fcall");
         let is_one_script = is_function || is_eval;
-        let session = Session {
+        let session = Rc::new(Session {
             limits: ScriptLimits {
                 clock: CLOCK,
                 until,
-                killed: Arc::clone(&killed),
+                killed,
                 is_reader: context.blocked_clients.is_none(),
                 is_trial,
                 budget: write_batch.budget().cloned().unwrap_or_default(),
@@ -133,15 +134,17 @@ impl Scripts {
             environment: Arc::clone(&self.environment),
             rights: if let Program::Limited { user, .. } = program { Some(self.rights(user)) } else { None },
             notes: Default::default(),
-        };
-        let program_run = Running { began, until, killed: Arc::clone(&killed), is_function };
+        });
+        let killed = &session.limits.killed;
+        let program_run = Running { began, until, killed: Arc::clone(killed), is_function };
         self.running.lock(|running| running.push(program_run));
-        let run = || session.run(|| redis::run(write_batch, program));
+        let mut run = || session.run(|| redis::run(write_batch, program));
         IS_BUSY.set(true);
         // The readers of all simulated nodes share this thread.
-        let (reply, notes) = if is_trial && !sim::is_simulated() { run() } else { no_yield(run) };
+        let reply = if is_trial && !sim::is_simulated() { run() } else { no_yield(run) };
         IS_BUSY.set(false);
-        self.running.lock(|running| running.retain(|other| !Arc::ptr_eq(&other.killed, &killed)));
+        self.running.lock(|running| running.retain(|other| !Arc::ptr_eq(&other.killed, killed)));
+        let mut notes = session.notes.borrow_mut();
         let is_late = write_batch.stopped().or(notes.stop) == Some(Stop::Late);
         if is_trial && is_late && kv_script::now(CLOCK) < until {
             tracing::debug!(target: "kvserver::group::scripts", "a script runs again on another thread");
@@ -150,7 +153,7 @@ impl Scripts {
         }
         notes.counts.iter().for_each(|count| self.environment.count(count));
         if context.dialect.keeps_scripts() && !notes.texts.is_empty() {
-            context.texts.get_or_insert_default().extend(notes.texts);
+            context.texts.get_or_insert_default().append(&mut notes.texts);
         }
         if let Some(effect) = notes.cross_slot_effect {
             self.cross_slot.note_scripts(program, effect, write_batch.ownership().is_some());

@@ -2,6 +2,7 @@
 //! `Replay`. Commands on keys go to the [applier of a source](super::follow).
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -215,7 +216,7 @@ impl Applier {
     }
 
     fn with_lua(&self, batch: &mut WriteBatch<'_>, database: u8, words: &[&[u8]]) -> Result<Reply, String> {
-        let session = Session {
+        let session = Rc::new(Session {
             limits: ScriptLimits {
                 clock: self.clock,
                 until: self.clock.now() + SCRIPT_TIME,
@@ -229,10 +230,11 @@ impl Applier {
             environment: Arc::clone(&self.environment),
             rights: None,
             notes: Default::default(),
-        };
-        let (reply, notes) = session.run(|| batch.within(database, |batch| execute(batch, words)));
+        });
+        let reply = session.run(|| batch.within(database, |batch| execute(batch, words)));
         batch.set_held(0);
-        notes.stop.or(batch.stopped()).map_or(Ok(reply), |stop| Err(stop.error("script")))
+        let stop = session.notes.borrow().stop.or(batch.stopped());
+        stop.map_or(Ok(reply), |stop| Err(stop.error("script")))
     }
 
     fn leave_out_database(&mut self, database: u64) {

@@ -98,9 +98,10 @@ fiber_local! {
 }
 
 impl Session {
-    /// Makes scripts possible on this fiber while `body` executes a program.
+    /// Makes scripts possible on this fiber while `body` executes a program. Afterwards,
+    /// [`Session::notes`] is complete.
     #[inline(always)]
-    pub fn run<T>(self, body: impl FnOnce() -> T) -> (T, Notes) {
+    pub fn run<T>(self: &Rc<Self>, body: impl FnOnce() -> T) -> T {
         struct End<'a>(&'a RefCell<Option<Rc<Session>>>);
         impl Drop for End<'_> {
             #[inline]
@@ -108,17 +109,16 @@ impl Session {
                 self.0.take();
             }
         }
-        let session = Rc::new(self);
         let result = SESSION.with(|own| {
             let _end = End(own);
-            own.replace(Some(Rc::clone(&session)));
+            own.replace(Some(Rc::clone(self)));
             kv_script::begin_program();
             body()
         });
-        let mut notes = session.notes.take();
+        let mut notes = self.notes.borrow_mut();
         notes.stop = kv_script::stopped();
-        notes.cross_slot_effect = session.reach.get().and_then(Reach::effect);
-        (result, notes)
+        notes.cross_slot_effect = self.reach.get().and_then(Reach::effect);
+        result
     }
 
     /// Adds to the statistics, or to [`Notes::counts`].

@@ -1,5 +1,6 @@
 //! Cached scripts and functions follow their reserved keys.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -30,8 +31,8 @@ fn commit(driver: &mut Driver, body: impl FnOnce(&mut WriteBatch<'_>)) {
     driver.apply(entry.into());
 }
 
-pub(super) fn session() -> Session {
-    Session {
+pub(super) fn session() -> Rc<Session> {
+    Rc::new(Session {
         limits: ScriptLimits {
             clock: Clock::new(Instant::now, Duration::default),
             until: Instant::now() + Duration::from_secs(600),
@@ -45,12 +46,14 @@ pub(super) fn session() -> Session {
         environment: Arc::new(Environment::default()),
         rights: None,
         notes: Default::default(),
-    }
+    })
 }
 
 fn execute(batch: &mut WriteBatch<'_>, words: &[&str]) -> (Reply, Notes) {
     let words: Vec<_> = words.iter().copied().map(bytes).collect();
-    session().run(|| redis::execute(batch, &redis::borrow(&words)))
+    let session = session();
+    let reply = session.run(|| redis::execute(batch, &redis::borrow(&words)));
+    (reply, session.notes.take())
 }
 
 /// Executes a command and keeps its texts, as the executor does.
