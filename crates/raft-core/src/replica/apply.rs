@@ -22,10 +22,11 @@ use crate::wal::{Disk, WalError};
 
 use super::config::ReplicaConfig;
 use super::error::ReplicaError;
-use super::event::{ReadReply, ReplicaEvent};
+use super::event::ReplicaEvent;
 use super::evicted::Backlog;
 use super::failures::Activity;
 use super::pending::{Admission, Expectation, Readers, Waiting};
+use super::reads::Reply;
 use super::results::{Claim, Results};
 use super::schedule::{Since, Sizes};
 use super::shared::Shared;
@@ -43,7 +44,7 @@ pub(super) enum ApplyJob<O> {
     /// The leader has committed the commands of such a client.
     Claim(Claim<O>),
     /// These readers wait until `index` is applied.
-    Read { index: Index, replies: Vec<ReadReply> },
+    Read { index: Index, reply: Reply<Index> },
     /// Replace the state by this snapshot.
     Restore(SnapshotMeta),
     /// Take a snapshot now; with `is_needed` even if nothing was applied since the last one.
@@ -56,7 +57,7 @@ impl<O> ApplyJob<O> {
         match self {
             ApplyJob::KeepResults(client) => client.strong_count() == 0,
             ApplyJob::Claim(claim) => claim.reply.is_closed(),
-            ApplyJob::Read { replies, .. } => replies.iter().all(ReadReply::is_closed),
+            ApplyJob::Read { reply, .. } => reply.is_closed(),
             _ => false,
         }
     }
@@ -150,7 +151,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                     }
                     ApplyJob::KeepResults(client) => self.results.keep_for(client, self.last.index),
                     ApplyJob::Claim(claim) => self.results.claim(claim),
-                    ApplyJob::Read { index, replies } => self.readers.add(index, replies),
+                    ApplyJob::Read { index, reply } => self.readers.add(index, reply),
                     ApplyJob::Restore(meta) => match self.restore(machine, meta) {
                         Ok(restored) => machine = restored,
                         Err(error) => return self.shared.fail(error),

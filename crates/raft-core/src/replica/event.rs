@@ -12,11 +12,11 @@ use crate::core::{EntryId, Index, Membership, Message, NodeId, Run, SnapshotMeta
 use super::appender::{Broken, Outcome};
 use super::apply::ApplyJob;
 use super::disk_use::Release;
-use super::error::{ProposeError, ReadError};
+use super::error::ProposeError;
 use super::evicted::Loaded;
 use super::members::{ChangeRequest, TransferRequest};
 use super::pending::Admission;
-use super::reads::{PointRequest, ReadMessage};
+use super::reads::ReadMessage;
 use super::transfer::TransferEnd;
 
 /// An input of the owner fiber.
@@ -28,10 +28,8 @@ pub(super) enum ReplicaEvent<O> {
     Deliver(Delivery),
     /// Commands of a client.
     Propose(Proposal<O>),
-    /// A client wants to read.
-    Read(ReadRequest),
-    /// A client wants a read point.
-    Point(PointRequest),
+    /// A [round](super::reads::NextRound) has got its first reader.
+    Read,
     /// Another node asks for a read point, or answers.
     ReadMessage(ReadMessage),
     /// A job for the apply fiber, of a client whose request is forwarded.
@@ -133,12 +131,3 @@ impl Drop for Notice {
         self.0();
     }
 }
-
-/// A client that waits for the index its read must see.
-pub(super) struct ReadRequest {
-    pub(super) deadline: Instant,
-    pub(super) reply: ReadReply,
-}
-
-/// Wakes a reader.
-pub(super) type ReadReply = oneshot::Sender<Result<Index, ReadError>>;

@@ -18,7 +18,7 @@ use crate::wal::Identity;
 use super::appender::Outcome;
 use super::config::ReplicaConfig;
 use super::error::{ProposeError, ReadError, ReplicaError};
-use super::event::{Commands, Delivery, OnOutcome, Proposal, ProposalReply, ReadRequest, ReplicaEvent};
+use super::event::{Commands, Delivery, OnOutcome, Proposal, ProposalReply, ReplicaEvent};
 use super::history::Files;
 use super::members::{ChangeError, ChangeRequest, Successor, TransferError, TransferRequest};
 use super::pending::Admission;
@@ -254,9 +254,7 @@ impl<S: StateMachine> Replica<S> {
             self.shared.count_reads(1);
             return Ok(index);
         }
-        let (reply, client) = oneshot::channel();
-        let read = ReplicaEvent::Read(ReadRequest { deadline, reply });
-        await_read(self.events.send_until(read, deadline), &client, deadline)
+        self.await_round(&self.shared.next_rounds.barrier, deadline)
     }
 
     /// The span of a step of the calling fiber, if that is traced.
@@ -565,26 +563,6 @@ pub(super) fn await_results<T>(
         Ok(result) => result,
         Err(RecvTimeoutError::Timeout) => Err(ProposeError::OutcomeUnknown { reason: "the deadline passed" }),
         Err(RecvTimeoutError::Closed) => Err(ProposeError::OutcomeUnknown { reason: "the replica stopped" }),
-    }
-}
-
-/// Waits for the answer to a read, if its event was `queued`.
-pub(super) fn await_read<T, E>(
-    queued: Result<(), SendTimeoutError<E>>,
-    client: &oneshot::Receiver<Result<T, ReadError>>,
-    deadline: Instant,
-) -> Result<T, ReadError> {
-    match queued {
-        Ok(()) => {}
-        Err(SendTimeoutError::Timeout(_)) => return Err(ReadError::Overloaded),
-        Err(SendTimeoutError::Closed(_)) => return Err(ReadError::Stopped),
-    }
-    match client.recv_until(deadline) {
-        Ok(result) => result,
-        Err(RecvTimeoutError::Timeout) => Err(ReadError::TimedOut),
-        // The owner drops a read whose deadline has passed.
-        Err(RecvTimeoutError::Closed) if time::now() >= deadline => Err(ReadError::TimedOut),
-        Err(RecvTimeoutError::Closed) => Err(ReadError::Stopped),
     }
 }
 

@@ -62,6 +62,7 @@
 //! leader are a majority. Otherwise the node also asks the other voters for their term, at the same
 //! time. `set_read_stamp` lets the leader send a number with the index, such as its clock.
 //!
+//! At the leader, readers that wait at the same time share one round of heartbeats.
 //! A leader that is the only voter asks no other node. If it has applied what is committed,
 //! `read_barrier` returns at once and does not yield.
 //!

@@ -12,7 +12,8 @@ use fiber_rpc::trace::{OpenSpan, SpanKind};
 use crate::core::{EntryId, Index, NodeId, Term};
 
 use super::error::ProposeError;
-use super::event::{ProposalReply, ReadReply};
+use super::event::ProposalReply;
+use super::reads::Reply;
 
 /// Counts the pending commands. The count is bounded: further commands are refused.
 #[derive(Debug)]
@@ -222,31 +223,26 @@ const MIN_GROUPS: usize = 64;
 /// Readers that wait until an index is applied, in groups.
 #[derive(Default)]
 pub(super) struct Readers {
-    groups: Vec<(Index, Vec<ReadReply>)>,
+    groups: Vec<(Index, Reply<Index>)>,
     /// How many groups were left after the last search for readers that gave up.
     groups_left: usize,
 }
 
 impl Readers {
     /// Adds readers that wait for `index`.
-    pub(super) fn add(&mut self, index: Index, replies: Vec<ReadReply>) {
-        self.groups.push((index, replies));
+    pub(super) fn add(&mut self, index: Index, reply: Reply<Index>) {
+        self.groups.push((index, reply));
         // While the own disk hangs nothing is applied, and readers give up one after the other.
         if self.groups.len() >= 2 * self.groups_left.max(MIN_GROUPS) {
-            self.groups.retain_mut(|(_, replies)| {
-                replies.retain(|reply| !reply.is_closed());
-                !replies.is_empty()
-            });
+            self.groups.retain(|(_, reply)| !reply.is_closed());
             self.groups_left = self.groups.len();
         }
     }
 
     /// Wakes the readers that may read now that everything up to `applied` is applied.
     pub(super) fn wake(&mut self, applied: Index) {
-        for (index, replies) in self.groups.extract_if(.., |(index, _)| *index <= applied) {
-            for reply in replies {
-                let _ = reply.send(Ok(index));
-            }
+        for (index, reply) in self.groups.extract_if(.., |(index, _)| *index <= applied) {
+            reply.send(Ok(index));
         }
     }
 }

@@ -17,7 +17,7 @@ use super::failures::{Activity, Hangs};
 use super::loading::LoadProgress;
 use super::pending::Gauge;
 use super::published::{Apart, Copies, Numbers};
-use super::reads::{Freshness, Stamp};
+use super::reads::{Freshness, NextRounds, Stamp};
 use super::snapshot_health::SnapshotFailures;
 use super::status::{ReplicaCounters, ReplicaStatus};
 
@@ -48,6 +48,7 @@ pub(super) struct Shared {
     standing: Numbers<4>,
     last_entry: Numbers<2>,
     pub(super) freshness: Freshness,
+    pub(super) next_rounds: NextRounds,
     /// See [`Replica::set_read_stamp`](super::Replica::set_read_stamp).
     pub(super) stamp: Stamp,
     /// Written by the owner.
@@ -124,6 +125,7 @@ impl Shared {
     pub(super) fn new(
         id: NodeId,
         gauge: Gauge,
+        max_readers: usize,
         applied: Index,
         members: &Membership,
         progress: LoadProgress,
@@ -160,6 +162,7 @@ impl Shared {
             standing: Numbers::new(),
             last_entry: Numbers::new(),
             freshness: Freshness::new(),
+            next_rounds: NextRounds::new(max_readers),
             stamp: Stamp::new(),
             log_memory_bytes: AtomicU64::new(0),
             nudged: AtomicBool::new(false),

@@ -8,6 +8,7 @@ use crate::replica::disk_use::Release;
 use crate::replica::error::ReplicaError;
 use crate::replica::group::Client;
 use crate::replica::pending::Expectation;
+use crate::replica::reads::Round;
 use crate::wal::{Disk, Job, PackedWrite};
 
 use super::Owner;
@@ -106,17 +107,14 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     }
 
     fn read_ready(&mut self, tag: Tag, index: u64) {
-        let Some(reads) = self.requests.take_reads(tag) else {
+        let Some(Round { reply, readers }) = self.requests.take_reads(tag) else {
             return self.points.confirmed(tag, self.core.term(), Ok(index));
         };
-        self.shared.count_reads(reads.len() as u64);
-        let replies = reads.into_iter().map(|read| read.reply);
+        self.shared.count_reads(readers as u64);
         if index <= self.shared.applied() {
-            for reply in replies {
-                let _ = reply.send(Ok(index));
-            }
+            reply.send(Ok(index));
         } else {
-            self.apply.push(ApplyJob::Read { index, replies: replies.collect() });
+            self.apply.push(ApplyJob::Read { index, reply });
         }
     }
 

@@ -147,7 +147,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             watchdog,
             membership_driver: MembershipDriver::new(parts.config.core.id, election_timeout),
             points: Points::new(&parts.config, parts.shared.clone(), parts.transport.clone(), time::now()),
-            requests: Requests::new(parts.config.max_merged_bytes),
+            requests: Requests::new(parts.shared.clone(), parts.config.max_merged_bytes),
             snapshots: Snapshots::new(
                 parts.config.clone(),
                 parts.shared.clone(),
@@ -224,7 +224,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             status.persisted_index = core.persisted_index();
             status.snapshot_index = snapshot_index;
             status.backlog_bytes = core.leading_bytes();
-            status.waiting_reads = core.waiting_reads();
+            status.waiting_reads = core.waiting_reads() + self.requests.uncounted_readers();
             status.counters = self.counters;
             std::mem::swap(&mut status.peers, &mut peers);
         });

@@ -1,13 +1,16 @@
 //! The proposals and reads of clients, from their arrival until the core has answered them.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Instant;
 
-use crate::core::{Core, EntryId, Event, RejectReason, Role, Run, Tag};
+use crate::core::{Core, EntryId, Event, Index, RejectReason, Role, Run, Tag};
 use crate::replica::appender::Broken;
 use crate::replica::error::{ProposeError, ReadError};
-use crate::replica::event::{Commands, Proposal, ReadRequest, ReplicaEvent};
+use crate::replica::event::{Commands, Proposal, ReplicaEvent};
 use crate::replica::group::{Client, Group};
+use crate::replica::reads::Round;
+use crate::replica::shared::Shared;
 
 /// Proposals wait for the log while they have fewer bytes than this.
 const MAX_HELD_BYTES: usize = 256 << 10;
@@ -17,36 +20,31 @@ const MAX_HELD_BYTES: usize = 256 << 10;
 /// # Invariants
 /// No tag is used twice, and the core appends each proposal at most once.
 pub(super) struct Requests<O> {
+    shared: Arc<Shared>,
     max_merged_bytes: usize,
     last_tag: Tag,
     /// Proposals that the core has and has not answered yet: it answers in order, within the round.
     proposed: VecDeque<(Tag, Vec<Client<O>>)>,
-    /// Reads that the core has; they wait for a majority.
-    reading: BTreeMap<Tag, Vec<ReadRequest>>,
+    /// Rounds of reads that the core has; they wait for a majority.
+    reading: BTreeMap<Tag, Round<Index>>,
     /// Proposals that the core does not have yet, see [`Requests::propose`].
     proposals: Vec<Proposal<O>>,
-    /// The reads of this round.
-    reads: Vec<ReadRequest>,
 }
 
 impl<O> Requests<O> {
-    pub(super) fn new(max_merged_bytes: usize) -> Requests<O> {
+    pub(super) fn new(shared: Arc<Shared>, max_merged_bytes: usize) -> Requests<O> {
         Requests {
+            shared,
             max_merged_bytes,
             last_tag: 1,
             proposed: VecDeque::new(),
             reading: BTreeMap::new(),
             proposals: Vec::new(),
-            reads: Vec::new(),
         }
     }
 
     pub(super) fn add_proposal(&mut self, proposal: Proposal<O>) {
         self.proposals.push(proposal);
-    }
-
-    pub(super) fn add_read(&mut self, read: ReadRequest) {
-        self.reads.push(read);
     }
 
     /// The number of proposals that the core does not have yet.
@@ -124,16 +122,24 @@ impl<O> Requests<O> {
         core.step(Event::Propose { tag, commands: group.commands });
     }
 
-    /// Passes the reads of this round to the core, as one read.
-    pub(super) fn read(&mut self, core: &mut Core, now: Instant) {
-        self.reads.retain(|read| read.deadline > now);
-        if !self.reads.is_empty() {
-            let reads = self.reads.drain(..).collect();
-            let tag = self.tag();
-            let replaced = self.reading.insert(tag, reads);
-            assert!(replaced.is_none(), "two reads have the tag {tag}");
-            core.step(Event::Read { tag });
+    /// Passes the next round of reads to the core, as one read, if the core can begin it now.
+    /// Returns whether it has.
+    pub(super) fn read(&mut self, core: &mut Core) -> bool {
+        if self.reading.len() as u64 >= core.read_rounds() {
+            return false;
         }
+        let Some(round) = self.shared.next_rounds.barrier.take() else { return false };
+        let tag = self.tag();
+        let replaced = self.reading.insert(tag, round);
+        assert!(replaced.is_none(), "two reads have the tag {tag}");
+        core.step(Event::Read { tag });
+        true
+    }
+
+    /// The readers that the core does not count: it has one read for each round that has begun.
+    pub(super) fn uncounted_readers(&self) -> usize {
+        let sharing: usize = self.reading.values().map(|round| round.readers - 1).sum();
+        sharing + self.shared.next_rounds.barrier.readers()
     }
 
     fn tag(&mut self) -> Tag {
@@ -159,8 +165,8 @@ impl<O> Requests<O> {
             RejectReason::Transferring { to } => ReadError::NotLeader { leader: Some(to) },
             RejectReason::Overloaded => ReadError::Overloaded,
         };
-        for read in self.reading.remove(&tag).unwrap_or_default() {
-            let _ = read.reply.send(Err(error.clone()));
+        if let Some(round) = self.reading.remove(&tag) {
+            round.reply.send(Err(error.clone()));
         }
         error
     }
@@ -175,28 +181,26 @@ impl<O> Requests<O> {
     }
 
     /// Returns the reads that the core has confirmed. `None` for the tag of a read point.
-    pub(super) fn take_reads(&mut self, tag: Tag) -> Option<Vec<ReadRequest>> {
+    pub(super) fn take_reads(&mut self, tag: Tag) -> Option<Round<Index>> {
         self.reading.remove(&tag)
     }
 
-    /// Refuses the proposals that the core does not have yet, the requests in `left`, and reads.
-    pub(super) fn stop(&mut self, left: Vec<ReplicaEvent<O>>) {
+    /// Refuses the proposals that the core does not have yet, those in `left`, and reads.
+    pub(super) fn stop(mut self, left: Vec<ReplicaEvent<O>>) {
         for proposal in self.proposals.drain(..) {
             proposal.reply.send(Err(ProposeError::Stopped));
         }
         for event in left {
-            match event {
-                ReplicaEvent::Propose(proposal) => {
-                    proposal.reply.send(Err(ProposeError::Stopped));
-                }
-                ReplicaEvent::Read(read) => {
-                    let _ = read.reply.send(Err(ReadError::Stopped));
-                }
-                _ => {}
+            if let ReplicaEvent::Propose(proposal) = event {
+                proposal.reply.send(Err(ProposeError::Stopped));
             }
         }
-        for read in std::mem::take(&mut self.reading).into_values().flatten() {
-            let _ = read.reply.send(Err(ReadError::Stopped));
-        }
+    }
+}
+
+impl<O> Drop for Requests<O> {
+    /// No reader waits for an owner that has ended, also after a panic.
+    fn drop(&mut self) {
+        self.shared.next_rounds.stop();
     }
 }

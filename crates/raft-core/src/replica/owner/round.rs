@@ -49,7 +49,6 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 self.handle(event);
             }
             self.requests.propose(&mut self.core, self.writing > self.persisted, now);
-            self.requests.read(&mut self.core, now);
             while let Some(peer) = self.unreachable.pop_first() {
                 self.core.step(Event::Unreachable { peer });
             }
@@ -61,6 +60,10 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             self.points.work(&mut self.core, now);
             self.membership_driver.work(&mut self.core, &self.shared, &*self.transport, now);
             self.carry_out();
+            // The effects may have ended the last round of reads, which makes room for the next.
+            if self.requests.read(&mut self.core) {
+                self.carry_out();
+            }
             self.loads.start(&self.core, &self.sender);
             if !self.traces.is_empty() {
                 self.traces.advance(self.core.persisted_index(), self.core.commit_index());
@@ -93,8 +96,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     fn expects_more_requests(&self, gathered: &[ReplicaEvent<O>]) -> bool {
         let held = self.requests.held_proposals();
         let proposes = held > 0 || gathered.iter().any(|event| matches!(event, ReplicaEvent::Propose(_)));
-        let reads = self.core.waiting_reads() > 0
-            || gathered.iter().any(|event| matches!(event, ReplicaEvent::Read(_) | ReplicaEvent::Point(_)));
+        let reads =
+            self.core.waiting_reads() > 0 || gathered.iter().any(|event| matches!(event, ReplicaEvent::Read));
         let may_write = self.writing <= self.shared.persisted();
         (proposes && may_write || reads) && gathered.len() + held < ENOUGH_REQUESTS
     }
@@ -130,7 +133,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
 
     fn handle(&mut self, event: ReplicaEvent<O>) {
         match event {
-            ReplicaEvent::Nudge => {}
+            ReplicaEvent::Nudge | ReplicaEvent::Read => {}
             ReplicaEvent::Deliver(delivery) => {
                 let queued = self.shared.queued_bytes.fetch_sub(delivery.bytes, Ordering::Relaxed);
                 assert!(delivery.bytes <= queued, "{} bytes leave a queue of {queued}", delivery.bytes);
@@ -140,8 +143,6 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 }
             }
             ReplicaEvent::Propose(proposal) => self.requests.add_proposal(proposal),
-            ReplicaEvent::Read(request) => self.requests.add_read(request),
-            ReplicaEvent::Point(request) => self.points.request(request),
             ReplicaEvent::ReadMessage(message) => self.points.receive(&mut self.core, message),
             ReplicaEvent::Apply(job) => self.apply.push(job),
             ReplicaEvent::SnapshotSaved(meta) => {
@@ -199,7 +200,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
 
     /// Refuses the requests that the core does not have yet. Clients of the others see that their
     /// sender was dropped.
-    fn end(mut self, mut left: Vec<ReplicaEvent<O>>) {
+    fn end(self, mut left: Vec<ReplicaEvent<O>>) {
         self.shared.set_lease(None);
         self.events.close();
         while self.events.try_recv_many(&mut left, MAX_GATHERED_EVENTS) > 0 {}

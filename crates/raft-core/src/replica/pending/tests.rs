@@ -155,16 +155,15 @@ fn a_full_gauge_refuses_but_an_empty_one_takes_anything() {
 #[test]
 fn readers_that_gave_up_are_not_kept() {
     let mut readers = Readers::default();
-    let (reply, patient) = oneshot::channel();
-    readers.add(5, vec![reply]);
+    let reply = Reply::new();
+    let patient = reply.reader();
+    readers.add(5, reply);
     for _ in 0..10_000 {
-        let (reply, client) = oneshot::channel();
-        readers.add(5, vec![reply]);
-        drop(client);
+        readers.add(5, Reply::new());
     }
     assert!(readers.groups.len() <= 2 * MIN_GROUPS, "{} groups", readers.groups.len());
     readers.wake(4);
-    assert!(patient.try_recv().is_err());
+    assert!(patient.wait(Instant::now()).is_err());
     readers.wake(5);
-    assert_eq!(patient.try_recv().unwrap(), Ok(5));
+    assert_eq!(patient.wait(Instant::now()), Ok(5));
 }

@@ -9,8 +9,9 @@
 //!      └── read_point_within ──► `Freshness`
 //! ```
 //!
-//! `question` has the messages and the rule that decides them, `points` the part of the owner
-//! fiber, and `freshness` the newest point for reads that accept an older state.
+//! `rounds` gathers the readers, `question` has the messages and the rule that decides them,
+//! `points` the part of the owner fiber, and `freshness` the newest point for reads that accept an
+//! older state.
 //!
 //! A follower that asks for a read point counts the majority itself. A read then takes one round
 //! trip instead of two, except during a membership change.
@@ -18,11 +19,13 @@
 mod freshness;
 mod points;
 mod question;
+mod rounds;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fiber_runtime::sync::{Spin, oneshot};
+use fiber_runtime::sync::Spin;
+use fiber_runtime::sync::channel::SendTimeoutError;
 use fiber_runtime::time;
 
 use crate::core::Index;
@@ -30,13 +33,14 @@ use crate::core::Index;
 use super::apply::ApplyJob;
 use super::error::ReadError;
 use super::event::ReplicaEvent;
-use super::handle::{Replica, await_read};
+use super::handle::Replica;
 use super::state_machine::StateMachine;
 
 pub(super) use freshness::Freshness;
-pub(super) use points::{PointRequest, Points};
+pub(super) use points::Points;
 pub use question::ReadMessage;
 pub(super) use question::{Proof, ReadBody};
+pub(super) use rounds::{NextRound, Reply, Round};
 
 /// A position of the log at which the local state may be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +53,31 @@ pub struct ReadPoint {
     pub stamp: u64,
     /// When this node asked for the point, by [`time::now`].
     pub asked: Instant,
+}
+
+/// The readers that the owner has not taken yet.
+pub(super) struct NextRounds {
+    pub(super) barrier: NextRound<Index>,
+    point: NextRound<ReadPoint>,
+    /// The readers that accept the leader's lease in place of a majority.
+    leased_point: NextRound<ReadPoint>,
+}
+
+impl NextRounds {
+    pub(super) fn new(max_readers: usize) -> NextRounds {
+        NextRounds {
+            barrier: NextRound::new(max_readers),
+            point: NextRound::new(max_readers),
+            leased_point: NextRound::new(max_readers),
+        }
+    }
+
+    /// Refuses all readers from now on.
+    pub(super) fn stop(&self) {
+        self.barrier.stop();
+        self.point.stop();
+        self.leased_point.stop();
+    }
 }
 
 /// The application's source of [`ReadPoint::stamp`].
@@ -161,9 +190,19 @@ impl<S: StateMachine> Replica<S> {
     /// Returns a read point that this node may not have applied yet.
     pub(crate) fn ask_point(&self, trusts_lease: bool, deadline: Instant) -> Result<ReadPoint, ReadError> {
         let _span = self.span("raft read");
-        let (reply, client) = oneshot::channel();
-        let request = ReplicaEvent::Point(PointRequest { trusts_lease, deadline, reply });
-        await_read(self.events.send_until(request, deadline), &client, deadline)
+        let rounds = &self.shared.next_rounds;
+        self.await_round(if trusts_lease { &rounds.leased_point } else { &rounds.point }, deadline)
+    }
+
+    /// Joins a round, and waits for its result.
+    pub(super) fn await_round<T: Clone>(
+        &self,
+        next: &NextRound<T>,
+        deadline: Instant,
+    ) -> Result<T, ReadError> {
+        // If the queue is full, the owner runs again anyway.
+        let reader = next.join(|| drop(self.events.try_send(ReplicaEvent::Read)))?;
+        reader.wait(deadline)
     }
 
     /// Waits until this node has applied `index`.
@@ -171,9 +210,13 @@ impl<S: StateMachine> Replica<S> {
         if index <= self.shared.applied() {
             return Ok(());
         }
-        let (reply, client) = oneshot::channel();
-        let wait = ReplicaEvent::Apply(ApplyJob::Read { index, replies: vec![reply] });
-        await_read(self.events.send_until(wait, deadline), &client, deadline).map(drop)
+        let reply = Reply::new();
+        let reader = reply.reader();
+        match self.events.send_until(ReplicaEvent::Apply(ApplyJob::Read { index, reply }), deadline) {
+            Ok(()) => reader.wait(deadline).map(drop),
+            Err(SendTimeoutError::Timeout(_)) => Err(ReadError::Overloaded),
+            Err(SendTimeoutError::Closed(_)) => Err(ReadError::Stopped),
+        }
     }
 
     /// The commit index, if this node has a lease.

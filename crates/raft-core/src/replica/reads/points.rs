@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fiber_runtime::sync::oneshot;
+use fiber_runtime::time;
 
 use crate::core::{Core, Event, Index, NodeId, Role, Tag, Term};
 use crate::replica::config::ReplicaConfig;
@@ -18,6 +18,7 @@ use crate::replica::transport::Transport;
 use super::ReadPoint;
 use super::freshness::Renewal;
 use super::question::{self, Proof, ReadBody, ReadMessage};
+use super::rounds::{Reply, Round};
 
 /// The tags of reads that this module gives to the core begin here; the owner's never reach it.
 const FIRST_TAG: Tag = 1 << 63;
@@ -25,11 +26,10 @@ const FIRST_TAG: Tag = 1 << 63;
 /// The most points that are kept until they are applied. Further ones replace the newest.
 const MAX_UNAPPLIED: usize = 256;
 
-/// A reader that waits for a point.
-pub(in crate::replica) struct PointRequest {
-    pub(super) trusts_lease: bool,
-    pub(super) deadline: Instant,
-    pub(super) reply: oneshot::Sender<Result<ReadPoint, ReadError>>,
+/// The readers of one round, which wait for a point.
+struct PointRequest {
+    trusts_lease: bool,
+    reply: Reply<ReadPoint>,
 }
 
 /// The circumstances in which a question is valid.
@@ -67,10 +67,9 @@ enum Confirming {
 pub(in crate::replica) struct Points {
     id: NodeId,
     heartbeat: Duration,
-    max_readers: usize,
     shared: Arc<Shared>,
     transport: Arc<dyn Transport>,
-    /// Readers that wait for the next question.
+    /// Readers whose question is void. They share the next one with the new readers.
     waiting: Vec<PointRequest>,
     setting: Option<Setting>,
     questions: VecDeque<Question>,
@@ -96,7 +95,6 @@ impl Points {
         Points {
             id: config.core.id,
             heartbeat: config.tick * config.core.heartbeat_ticks,
-            max_readers: config.core.max_waiting_reads,
             shared,
             transport,
             waiting: Vec::new(),
@@ -109,15 +107,6 @@ impl Points {
             renewal: Renewal::new(now),
             last_asked: now,
             interval: None,
-        }
-    }
-
-    /// Adds a reader, or refuses it if too many wait.
-    pub(in crate::replica) fn request(&mut self, request: PointRequest) {
-        if self.waiting.len() < self.max_readers {
-            self.waiting.push(request);
-        } else {
-            answer([request], &Err(ReadError::Overloaded));
         }
     }
 
@@ -140,8 +129,8 @@ impl Points {
         self.check_setting(core);
         self.repeat_unanswered(core, now);
         let renews = self.next_renewal(core).is_some_and(|due| due <= now);
-        if renews || !self.waiting.is_empty() && self.has_room(core) {
-            self.ask(core, now);
+        if renews || self.has_readers() && self.has_room(core) {
+            self.ask(core);
         }
     }
 
@@ -194,6 +183,11 @@ impl Points {
         }
     }
 
+    fn has_readers(&self) -> bool {
+        let rounds = &self.shared.next_rounds;
+        !self.waiting.is_empty() || rounds.point.readers() > 0 || rounds.leased_point.readers() > 0
+    }
+
     fn has_room(&self, core: &Core) -> bool {
         (self.questions.len() as u64) < core.read_rounds()
     }
@@ -206,9 +200,15 @@ impl Points {
     }
 
     /// Asks for one point, for all readers that wait.
-    fn ask(&mut self, core: &mut Core, now: Instant) {
+    fn ask(&mut self, core: &mut Core) {
+        let mut readers = std::mem::take(&mut self.waiting);
+        let rounds = &self.shared.next_rounds;
+        for (next, trusts_lease) in [(&rounds.point, false), (&rounds.leased_point, true)] {
+            readers.extend(next.take().map(|Round { reply, .. }| PointRequest { trusts_lease, reply }));
+        }
+        // No reader has joined after this time.
+        let now = time::now();
         self.last_asked = now;
-        let readers = std::mem::take(&mut self.waiting);
         if core.role() == Role::Leader {
             return self.confirm(core, Confirming::Own { asked: now, readers });
         }
@@ -238,7 +238,7 @@ impl Points {
         }
         question.sent = now;
         let serial = question.serial;
-        self.waiting.retain(|reader| reader.deadline > now);
+        self.waiting.retain(|reader| !reader.reply.is_closed());
         if !self.send_question(leader, serial, true) {
             self.give_up(core, self.questions.len() - 1);
         }
@@ -323,7 +323,6 @@ fn setting(core: &Core) -> Setting {
 
 fn answer(readers: impl IntoIterator<Item = PointRequest>, result: &Result<ReadPoint, ReadError>) {
     for reader in readers {
-        // The reader may have given up.
-        let _ = reader.reply.send(result.clone());
+        reader.reply.send(result.clone());
     }
 }

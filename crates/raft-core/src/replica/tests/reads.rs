@@ -1,5 +1,7 @@
 //! Read points at followers and learners, and local reads.
 
+use fiber_runtime::JoinHandle;
+
 use super::*;
 use crate::core::{Member, Membership};
 
@@ -246,7 +248,7 @@ fn the_only_voter_reads_without_its_owner_even_while_its_disk_hangs() {
         let applied = replica.applied_index();
         cluster.machines[0].disk.set_hanging(true);
         assert!(replica.propose(vec![command(1)], shortly()).is_err());
-        // The owner would drop a read with this deadline.
+        // A reader that waits for the owner would miss this deadline.
         assert_eq!(replica.read_barrier(time::now()), Ok(applied));
         assert_eq!(replica.status().counters.reads, 1);
         assert!(matches!(cluster.replica(1).read_barrier(soon()), Err(ReadError::NotLeader { .. })));
@@ -310,11 +312,74 @@ fn the_only_voter_refuses_reads_after_a_stop_a_kill_or_a_failed_fsync() {
     }
 }
 
+/// Runs `body` on three nodes whose links count as near, so one round is in flight at a time.
+fn one_round_at_a_time(seed: u64, body: impl FnOnce(&mut Cluster, usize, usize) + Send + 'static) {
+    far(seed, 3, 3, |cluster, leader, follower| {
+        cluster.net.stale_round_trip.lock(|stale| *stale = Some(Duration::ZERO));
+        time::sleep(Duration::from_secs(1));
+        body(cluster, leader, follower);
+    });
+}
+
+fn read_later(replica: &Replica<Ledger>, deadline: Instant) -> JoinHandle<Result<Index, ReadError>> {
+    let replica = replica.clone().with_forwarding();
+    let reader = fiber_runtime::spawn(move || replica.read_barrier(deadline));
+    time::sleep(Duration::from_micros(100));
+    reader
+}
+
 #[test]
-fn a_read_that_the_owner_has_dropped_as_late_has_timed_out() {
-    let (reply, client) = fiber_runtime::sync::oneshot::channel();
-    drop(reply);
-    let result = |deadline| crate::replica::handle::await_read::<(), ()>(Ok(()), &client, deadline);
-    assert_eq!(result(time::now()), Err(ReadError::TimedOut));
-    assert_eq!(result(time::now() + Duration::from_secs(3600)), Err(ReadError::Stopped));
+fn readers_that_come_during_a_round_share_the_next_one_with_their_own_deadlines() {
+    one_round_at_a_time(18, |cluster, leader, follower| {
+        for node in [leader, follower] {
+            let replica = cluster.replica(node);
+            let began = time::now();
+            let first = read_later(replica, soon());
+            let impatient = read_later(replica, shortly());
+            let later: Vec<_> = (0..100).map(|_| read_later(replica, soon())).collect();
+            assert_eq!(impatient.join().unwrap(), Err(ReadError::TimedOut));
+            first.join().unwrap().unwrap();
+            assert!(later.iter().all(|reader| !reader.is_finished()), "node {node}: an old round counts");
+            later.into_iter().for_each(|reader| assert!(reader.join().unwrap().is_ok()));
+            let took = time::now() - began;
+            assert!(took >= ROUND_TRIP * 2 && took < ROUND_TRIP * 22 / 10, "node {node}: {took:?}");
+        }
+        // The follower repeats a question that is later than the round trip which it knows.
+        assert!(messages(cluster).len() <= 8, "the follower has more than two questions");
+    });
+}
+
+#[test]
+fn a_leader_without_a_majority_counts_and_refuses_the_readers_of_both_rounds() {
+    one_round_at_a_time(19, |cluster, leader, _| {
+        cluster.net.cut.lock(|cut| cut.push(NodeId(leader as u64)));
+        let replica = cluster.replica(leader);
+        let read = |_| {
+            let replica = replica.clone();
+            let reader = fiber_runtime::spawn(move || replica.read_barrier(soon()));
+            time::sleep(Duration::from_micros(100));
+            reader
+        };
+        let readers: Vec<_> = (0..10).map(read).collect();
+        assert_eq!(replica.status().waiting_reads, 2, "the owner runs only for the first reader of a round");
+        cluster.wait("the count", |_| (replica.status().waiting_reads == 10).then_some(()));
+        for reader in readers {
+            assert_eq!(reader.join().unwrap(), Err(ReadError::NotLeader { leader: None }));
+        }
+    });
+}
+
+#[test]
+fn the_readers_of_the_next_round_notice_a_stop_at_once() {
+    one_round_at_a_time(20, |cluster, leader, follower| {
+        for node in [follower, leader] {
+            let readers = [(); 2].map(|()| read_later(cluster.replica(node), soon()));
+            let began = time::now();
+            cluster.kill(node);
+            for reader in readers {
+                assert_eq!(reader.join().unwrap(), Err(ReadError::Stopped), "node {node}");
+            }
+            assert!(time::now() - began < ROUND_TRIP, "node {node}");
+        }
+    });
 }
