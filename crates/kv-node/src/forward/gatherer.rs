@@ -10,7 +10,8 @@
 //! ```
 //!
 //! A worker has one open job in each [`Lane`]. The job stays open until the ready connections have
-//! run. A batch that has nobody to share with is a job of its own, on the fiber of its connection.
+//! run. A batch that has nobody to [share](sharing) with is a job of its own, on the fiber of its
+//! connection.
 //!
 //! In a node with few workers, a small job of writes also [waits](pace) for more clients.
 //!
@@ -21,6 +22,7 @@
 
 mod pace;
 mod sender;
+mod sharing;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::Range;
@@ -29,21 +31,19 @@ use std::rc::{Rc, Weak};
 use std::sync::{self, Arc};
 use std::time::{Duration, Instant};
 
-use fiber_rpc::trace::TraceContext;
 use fiber_runtime::{Fiber, FiberBuilder, time};
 use kv_process::runtime;
 use kv_protocol::command::{Error, Origin, Program, ReadMode, Refusal};
-use kv_store::redis::Needs;
 use kv_values::budget::Charge;
 use kv_values::tunable::Tunable;
 
-use super::batch::Routed;
 use super::dispatcher::Dispatcher;
 use super::forwarder::Destination;
 use super::leaders::identity;
-use crate::group::{Answer, Answers, Forwarding, Group, Operation, RequestOptions};
+use crate::group::{Answer, Answers, Forwarding, Group, RequestOptions};
 use pace::Pace;
 use sender::Sender;
+use sharing::{Kind, classify};
 
 /// Even in an idle lane, a shared job begins if this number of other fibers is ready to run.
 const MIN_READY: Tunable = Tunable::new(3, &[3, 0, 0]);
@@ -61,9 +61,6 @@ const FULL_BYTES: usize = 128 << 10;
 /// A job with this number of programs waits for no more. It is better executed during the fsync of
 /// the job before it.
 const ENOUGH_PROGRAMS: usize = 64;
-
-/// This number of reads is a job of its own: to copy them would cost more than it saves.
-const MANY_READS: usize = 8;
 
 /// A shared job ends when its replies have this number of bytes.
 const REPLY_BYTES: Tunable = Tunable::new(1 << 20, &[1 << 20, 1 << 20, 40]);
@@ -88,15 +85,6 @@ pub struct Gatherer {
     identity: Arc<()>,
     group: Arc<Group>,
     pub(crate) dispatcher: Arc<Dispatcher>,
-}
-
-/// Batches of different kinds share no job. So no read waits for a commit, and no other write gets
-/// the error of a script whose leader was lost.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Reads,
-    Writes,
-    Scripts,
 }
 
 /// What the batches of a lane have in common.
@@ -246,28 +234,6 @@ impl Gatherer {
 
 fn is_skipped(answer: &Answer<Program>) -> bool {
     matches!(answer, Err(Error::NotExecuted { reason: Refusal::Skipped, .. }))
-}
-
-/// Returns the kind and the bytes of a batch, if it can share a job.
-#[inline(always)]
-fn classify(batch: &[Program], options: &RequestOptions) -> Option<(Kind, usize)> {
-    // A job has one author and one trace.
-    let is_anonymous = options.may_share && options.origin.author == 0 && TraceContext::current().is_none();
-    if !is_anonymous || !(1..=FULL_PROGRAMS.get()).contains(&batch.len()) {
-        return None;
-    }
-    let is_fast = |program: &Program| matches!(program, Program::Received(it) if it.is_fast());
-    let add =
-        |(needs, bytes): (Needs, usize), it: &Program| (needs.with(it.needs()), bytes + it.payload_bytes());
-    let (needs, bytes) = batch.iter().fold((Needs::default(), 0), add);
-    let kind = match needs {
-        Needs { writes: true, lua: false } => Kind::Writes,
-        Needs { writes: true, lua: true } if batch.iter().any(Program::runs_lua) => Kind::Scripts,
-        Needs { lua: false, .. } if batch.len() < MANY_READS && batch.iter().all(is_fast) => Kind::Reads,
-        // Slow reads run side by side, and `SCRIPT KILL` must overtake all scripts.
-        _ => return None,
-    };
-    (bytes <= FULL_BYTES).then_some((kind, bytes))
 }
 
 impl Lane {
