@@ -14,7 +14,7 @@ use kv_node::group::{Forwarding, Group, RequestOptions};
 use kv_node::members::{self, Change, Question, Roster};
 use kv_node::peers::connections::{Counted, Peers};
 use kv_node::peers::view::MemberView;
-use kv_protocol::command::since::lowest_version;
+use kv_protocol::command::since::{NAMES_SINCE, lowest_version};
 use kv_protocol::command::{Error, Refusal};
 use kv_protocol::wire::proto::{ChangeMemberRequest, KvMembersClient, MemberChange, TransferRequest};
 use kv_store::machine::KvMachine;
@@ -23,9 +23,6 @@ use raft_core::replica::leader::Failed;
 use raft_core::replica::{Replica, TransferError};
 
 use crate::sharing::Sharing;
-
-/// The version of the application that looks up names of members.
-const NAMES_SINCE: u16 = 2;
 
 /// Why an attempt at a change has failed.
 type AttemptError = Failed<Status>;

@@ -12,14 +12,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::{offload, time};
+use kv_protocol::command::since::DIRECTORIES_SINCE;
 use raft_core::core::{Membership, NodeId, Term};
 use raft_core::replica::{Origin, Prepared, Replica, ReplicaError, StateMachine, set_aside};
 use raft_core::wal::{Disk, is_damage, is_full};
 
 use super::claims::Round;
-use super::facts::{
-    Answer, DIRECTORIES_SINCE, Facts, NodeInfo, PeerAddress, Question, Reply, StandIn, ids, numbers,
-};
+use super::facts::{Answer, Facts, NodeInfo, PeerAddress, Question, Reply, StandIn, ids, numbers};
 use super::gate::Votes;
 use super::inquiry::inquire;
 use super::notes::{self, Notes};

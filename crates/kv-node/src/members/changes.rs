@@ -11,11 +11,11 @@ use fiber_runtime::time;
 use kv_process::net::attempts::Attempts;
 use kv_protocol::command::FIRST_APPLICATION_VERSION;
 use kv_protocol::command::health::spare_voters;
-use kv_protocol::command::since::lowest_version;
+use kv_protocol::command::since::{DIRECTORIES_SINCE, lowest_version};
 use raft_core::core::{ChangeRefused, Member, Membership, NodeId, Standing};
 use raft_core::replica::{ChangeError, Replica, StateMachine};
 
-use super::facts::{DIRECTORIES_SINCE, NodeInfo, is_majority, is_recorded, numbers, recorded_address};
+use super::facts::{NodeInfo, is_majority, is_recorded, numbers, recorded_address};
 use super::roster::Roster;
 
 /// Pause between two attempts to reach a node.

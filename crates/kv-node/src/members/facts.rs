@@ -3,15 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kv_protocol::command::since::DIRECTORIES_SINCE;
 use raft_core::core::{EntryId, Index, Member, Membership, NodeId, Term};
 
 use super::occasion::Occasion;
 use super::start::Start;
-
-/// The version of the application from which the incarnations in a list are true. Earlier nodes do
-/// not always record a new directory, and announce no stand-in. While one of them is a member, only
-/// the rules for terms and withheld votes protect the cluster.
-pub(super) const DIRECTORIES_SINCE: u16 = 7;
 
 /// A node, and a peer port at which it may be.
 pub(crate) type PeerAddress = (NodeId, String);

@@ -3,12 +3,11 @@
 
 use std::time::Duration;
 
+use kv_protocol::command::since::DIRECTORIES_SINCE;
 use raft_core::core::{EntryId, FORCED_TERM_GAP, Member, Membership, NodeId, Standing};
 
 use super::claims::Round;
-use super::facts::{
-    Answer, Conf, DIRECTORIES_SINCE, Data, Facts, Holds, NodeInfo, Reply, StandIn, successor,
-};
+use super::facts::{Answer, Conf, Data, Facts, Holds, NodeInfo, Reply, StandIn, successor};
 use super::gate::Votes;
 use super::occasion::Occasion;
 use super::precondition::{objection, objection_to_start};

@@ -8,12 +8,10 @@
 use std::time::Duration;
 
 use kv_protocol::command::FIRST_APPLICATION_VERSION;
-use kv_protocol::command::since::lowest_version;
+use kv_protocol::command::since::{DIRECTORIES_SINCE, lowest_version};
 use raft_core::core::{FORCED_TERM_GAP, Member, Membership, NodeId, Standing};
 
-use super::facts::{
-    DIRECTORIES_SINCE, Data, Facts, NodeInfo, Peer, is_majority, is_recorded, recorded_address,
-};
+use super::facts::{Data, Facts, NodeInfo, Peer, is_majority, is_recorded, recorded_address};
 
 /// The delay after a start before an upgraded cluster records facts about itself. Until then, nodes
 /// that are compared have equal logs.

@@ -23,6 +23,9 @@ pub const FIRST_APPLICATION_VERSION: u16 = 1;
 /// The Redis whose commands and replies the server follows. Clients look for features by it.
 pub const COMPATIBLE_REDIS: &str = "7.4.0";
 
+/// The first version that looks up names in the addresses of members.
+pub const NAMES_SINCE: u16 = 2;
+
 /// The first version that keeps functions and scripts in keys which clients do not see.
 pub const RESERVED_SINCE: u16 = 3;
 
@@ -57,6 +60,11 @@ pub const SET_BACK_SINCE: u16 = 7;
 
 /// The first version whose leader gives followers read points with its clock.
 pub const FOLLOWER_READS_SINCE: u16 = 7;
+
+/// The first version in which the incarnations in a list of members are true. Earlier nodes do not
+/// always record a new directory, and announce no stand-in. While one of them is a member, only the
+/// rules for terms and withheld votes protect the cluster.
+pub const DIRECTORIES_SINCE: u16 = 7;
 
 /// The first version that reads [`Effect::Kept`](super::effect::Effect::Kept).
 pub const KEPT_REPLIES_SINCE: u16 = 8;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fiber_runtime::time;
 use kv_protocol::command::APPLICATION_VERSION;
+use kv_protocol::command::since::DIRECTORIES_SINCE;
 use raft_core::core::{Member, Membership, NodeId, PROTOCOL, Standing};
 use raft_core::replica::{Origin, Replica};
 use raft_core::sim::SimDisk;
@@ -13,7 +14,7 @@ use raft_core::sim::rng::Rng;
 
 use super::machine::{Kept, Machine, notes_of};
 use super::world::{Journal, Process, World, lock};
-use crate::members::facts::{DIRECTORIES_SINCE, ids, is_majority};
+use crate::members::facts::{ids, is_majority};
 use crate::members::{Change, Conf, Host, Occasion, Question, change};
 
 /// The version of the application in release 0.2.0.
