@@ -33,7 +33,8 @@ pub struct Config {
     /// proposals are rejected as overloaded, unless there are no such bytes at all. A follower
     /// whose state machine is this far behind accepts no more entries until it has caught up.
     pub max_uncommitted_bytes: usize,
-    /// Most reads that wait for confirmation; reads beyond are rejected as overloaded.
+    /// Most reads that wait for confirmation; reads beyond are rejected as overloaded. The readers
+    /// of a replica that share a round of heartbeats are one read.
     pub max_waiting_reads: usize,
     /// Largest sum of bytes in one `Effect::Apply`; one entry may exceed it.
     pub max_apply_bytes: usize,

@@ -39,7 +39,7 @@ pub struct ReplicaConfig {
     pub chunk_bytes: usize,
     /// How long a chunk may take before it is sent again, with up to four times as much time.
     pub chunk_timeout: Duration,
-    /// Events that wait for the replica. Messages beyond are dropped, proposals and reads wait.
+    /// Events that wait for the replica. Messages beyond are dropped, and proposals wait.
     pub max_queued_events: usize,
     /// Bytes of messages that wait for the replica. Messages beyond are dropped.
     pub max_queued_bytes: usize,

@@ -125,7 +125,6 @@ impl Shared {
     pub(super) fn new(
         id: NodeId,
         gauge: Gauge,
-        max_readers: usize,
         applied: Index,
         members: &Membership,
         progress: LoadProgress,
@@ -162,7 +161,7 @@ impl Shared {
             standing: Numbers::new(),
             last_entry: Numbers::new(),
             freshness: Freshness::new(),
-            next_rounds: NextRounds::new(max_readers),
+            next_rounds: NextRounds::new(),
             stamp: Stamp::new(),
             log_memory_bytes: AtomicU64::new(0),
             nudged: AtomicBool::new(false),

@@ -305,8 +305,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             let _ = nudger.try_send(ReplicaEvent::Nudge);
         });
         let gauge = Gauge::new(config.max_pending_commands, config.max_pending_bytes);
-        let max_readers = config.core.max_waiting_reads;
-        let shared = Arc::new(Shared::new(id, gauge, max_readers, last.index, &members, progress, nudge));
+        let shared = Arc::new(Shared::new(id, gauge, last.index, &members, progress, nudge));
         shared.set_wal_stats(wal.stats());
         shared.newest_snapshot.lock(|newest| *newest = last);
 

@@ -27,7 +27,8 @@ pub struct ReplicaStatus {
     pub snapshot_index: Index,
     /// As a leader: bytes appended and not yet committed, durable and applied.
     pub backlog_bytes: u64,
-    /// As a leader: reads that wait for confirmation.
+    /// As a leader: reads that wait for confirmation. One that has timed out counts until its round
+    /// of heartbeats ends.
     pub waiting_reads: usize,
     /// Syncs of the log since the start.
     pub fsyncs: u64,

@@ -122,8 +122,8 @@ impl<O> Requests<O> {
         core.step(Event::Propose { tag, commands: group.commands });
     }
 
-    /// Passes the next round of reads to the core, as one read, if the core can begin it now.
-    /// Returns whether it has.
+    /// Passes the next round of reads to the core, as one read, unless the earlier rounds fill the
+    /// window. Returns whether it has.
     pub(super) fn read(&mut self, core: &mut Core) -> bool {
         if self.reading.len() as u64 >= core.read_rounds() {
             return false;

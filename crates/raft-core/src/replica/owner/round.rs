@@ -49,6 +49,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 self.handle(event);
             }
             self.requests.propose(&mut self.core, self.writing > self.persisted, now);
+            self.requests.read(&mut self.core);
             while let Some(peer) = self.unreachable.pop_first() {
                 self.core.step(Event::Unreachable { peer });
             }
@@ -99,7 +100,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let reads =
             self.core.waiting_reads() > 0 || gathered.iter().any(|event| matches!(event, ReplicaEvent::Read));
         let may_write = self.writing <= self.shared.persisted();
-        (proposes && may_write || reads) && gathered.len() + held < ENOUGH_REQUESTS
+        let requests = gathered.len() + held + self.shared.next_rounds.readers();
+        (proposes && may_write || reads) && requests < ENOUGH_REQUESTS
     }
 
     /// Reports to the core how far away the farthest voter is.

@@ -64,12 +64,12 @@ pub(super) struct NextRounds {
 }
 
 impl NextRounds {
-    pub(super) fn new(max_readers: usize) -> NextRounds {
-        NextRounds {
-            barrier: NextRound::new(max_readers),
-            point: NextRound::new(max_readers),
-            leased_point: NextRound::new(max_readers),
-        }
+    pub(super) fn new() -> NextRounds {
+        NextRounds { barrier: NextRound::new(), point: NextRound::new(), leased_point: NextRound::new() }
+    }
+
+    pub(super) fn readers(&self) -> usize {
+        self.barrier.readers() + self.point.readers() + self.leased_point.readers()
     }
 
     /// Refuses all readers from now on.

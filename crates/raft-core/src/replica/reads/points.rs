@@ -206,7 +206,7 @@ impl Points {
         for (next, trusts_lease) in [(&rounds.point, false), (&rounds.leased_point, true)] {
             readers.extend(next.take().map(|Round { reply, .. }| PointRequest { trusts_lease, reply }));
         }
-        // No reader has joined after this time.
+        // All these readers have joined before this time.
         let now = time::now();
         self.last_asked = now;
         if core.role() == Role::Leader {
@@ -238,7 +238,6 @@ impl Points {
         }
         question.sent = now;
         let serial = question.serial;
-        self.waiting.retain(|reader| !reader.reply.is_closed());
         if !self.send_question(leader, serial, true) {
             self.give_up(core, self.questions.len() - 1);
         }

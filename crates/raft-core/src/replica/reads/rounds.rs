@@ -6,9 +6,9 @@
 //!   reader ── join ──┘
 //! ```
 //!
-//! The owner takes a round only when it can begin it, and readers join until then. So its work
+//! While the earlier rounds fill their window, the owner leaves the next one open. So its work
 //! depends on the number of rounds, and not on the number of readers. Each reader waits with its
-//! own deadline.
+//! own deadline. The readers of a round need no limit, because they take no memory of the replica.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -27,8 +27,6 @@ pub(in crate::replica) struct NextRound<T> {
     state: Spin<State<T>>,
     /// Written under the lock. SeqCst: an owner whose queue had no room for the event sees it.
     readers: AtomicUsize,
-    /// Further readers are refused.
-    max_readers: usize,
 }
 
 enum State<T> {
@@ -57,24 +55,21 @@ struct Outcome<T> {
 }
 
 impl<T> NextRound<T> {
-    pub(in crate::replica) fn new(max_readers: usize) -> NextRound<T> {
-        NextRound { state: Spin::new(State::Empty), readers: AtomicUsize::new(0), max_readers }
+    pub(in crate::replica) fn new() -> NextRound<T> {
+        NextRound { state: Spin::new(State::Empty), readers: AtomicUsize::new(0) }
     }
 
     /// Adds a reader. The first one of a round calls `wake_owner`.
     ///
     /// # Errors
-    /// Too many readers wait, or the owner has ended.
+    /// The owner has ended.
     pub(in crate::replica) fn join(&self, wake_owner: impl FnOnce()) -> Result<Reader<T>, ReadError> {
         let (reader, earlier) = self.state.lock(|state| {
             if let State::Empty = state {
                 *state = State::Open(Reply::new());
             }
-            match state {
-                State::Open(_) if self.readers() >= self.max_readers => Err(ReadError::Overloaded),
-                State::Open(reply) => Ok((reply.reader(), self.readers.fetch_add(1, Ordering::SeqCst))),
-                State::Empty | State::Stopped => Err(ReadError::Stopped),
-            }
+            let State::Open(reply) = state else { return Err(ReadError::Stopped) };
+            Ok((reply.reader(), self.readers.fetch_add(1, Ordering::SeqCst)))
         })?;
         if earlier == 0 {
             wake_owner();
@@ -82,7 +77,7 @@ impl<T> NextRound<T> {
         Ok(reader)
     }
 
-    /// The number of readers that have joined.
+    /// The number of readers that have joined, also those that have given up since.
     pub(in crate::replica) fn readers(&self) -> usize {
         self.readers.load(Ordering::SeqCst)
     }
@@ -153,7 +148,7 @@ mod tests {
 
     #[test]
     fn only_the_first_reader_of_a_round_wakes_the_owner() {
-        let next = NextRound::new(10);
+        let next = NextRound::new();
         let wakes = Cell::new(0);
         let join = || next.join(|| wakes.update(|count| count + 1)).unwrap();
         let early = [join(), join(), join()];
@@ -166,17 +161,8 @@ mod tests {
     }
 
     #[test]
-    fn a_full_round_refuses_readers_until_it_is_taken() {
-        let next = NextRound::<u64>::new(1);
-        let join = || next.join(|| ()).map(drop);
-        assert_eq!([join(), join()], [Ok(()), Err(ReadError::Overloaded)]);
-        assert!(next.take().unwrap().reply.is_closed());
-        assert_eq!(join(), Ok(()));
-    }
-
-    #[test]
     fn a_stop_refuses_the_readers_that_wait_and_all_later_ones() {
-        let next = NextRound::<u64>::new(10);
+        let next = NextRound::<u64>::new();
         let waiting = next.join(|| ()).unwrap();
         next.stop();
         assert_eq!(waiting.wait(Instant::now()), Err(ReadError::Stopped));
