@@ -47,6 +47,9 @@ const MAX_XML_BYTES: u64 = 8 << 20;
 /// Characters of a server's message that an error repeats.
 const MAX_MESSAGE: usize = 400;
 
+/// What servers answer to temporary keys that have expired. Some forget such keys altogether.
+const STALE: [&str; 4] = ["ExpiredToken", "InvalidAccessKeyId", "InvalidToken", "TokenRefreshRequired"];
+
 /// What to do about an error of S3.
 const ADVICE: [(&str, &str); 7] = [
     ("AccessDenied", "check the keys, and their permissions for the bucket"),
@@ -319,8 +322,7 @@ impl Answer<'_> {
             reason += ": check the endpoint";
         }
         let has_learned = self.learn(text);
-        let is_stale = ["ExpiredToken", "InvalidToken", "TokenRefreshRequired"].contains(&code);
-        let gets_other_keys = is_stale && self.client.credentials.expire(&self.keys);
+        let gets_other_keys = STALE.contains(&code) && self.client.credentials.expire(&self.keys);
         if may_pass || has_learned || gets_other_keys {
             return Fault::Transient(reason);
         }

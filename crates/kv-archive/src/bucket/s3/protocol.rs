@@ -10,13 +10,15 @@ use super::Variables;
 use crate::bucket::location;
 
 /// Errors that pass, although their status is below 500. So does each with `Throttl` in its code.
-const TRANSIENT: [&str; 14] = [
+const TRANSIENT: [&str; 15] = [
     "BadDigest",
     "BandwidthLimitExceeded",
     "ConditionalRequestConflict",
     "IDPCommunicationError",
     "IncompleteBody",
     "InternalError",
+    // STS also answers this when it has not got the keys of the identity provider in time.
+    "InvalidIdentityToken",
     "LimitExceededException",
     "OperationAborted",
     "PriorRequestNotComplete",
@@ -42,6 +44,11 @@ pub(super) enum Fault {
 }
 
 impl Fault {
+    /// Makes it one that another attempt may not have.
+    pub(super) fn passing(self) -> Fault {
+        Fault::Transient(self.to_string())
+    }
+
     /// Puts `subject` before the reason.
     pub(super) fn about(self, subject: &str) -> Fault {
         match self {

@@ -57,19 +57,19 @@ impl Issuer<'_> {
                 let file = (self.variable)("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
                 let token = file.as_deref().map(token_in).transpose()?;
                 let token = token.or_else(|| (self.variable)("AWS_CONTAINER_AUTHORIZATION_TOKEN"));
-                from_json(&self.send(
-                    "GET",
-                    url,
-                    &Vec::from_iter(token.map(|it| ("authorization", it))),
-                    "",
-                )?)
+                let headers = Vec::from_iter(token.map(|it| ("authorization", it)));
+                // The agents of a machine give any answer while they start, or lack the role so far.
+                self.send("GET", url, &headers, "").and_then(|text| from_json(&text)).map_err(Fault::passing)
             }
-            Source::Instance(endpoint) => self.of_instance(endpoint),
+            Source::Instance { endpoint, needs_token } => {
+                self.of_instance(endpoint, *needs_token).map_err(Fault::passing)
+            }
         }
     }
 
-    /// Speaks version 2 of the metadata service, which every instance has.
-    fn of_instance(&self, endpoint: &Url) -> Result<Issued, Fault> {
+    /// Speaks version 2 of the metadata service, or else version 1, which has no token. With a hop
+    /// limit of 1, the token does not reach a container.
+    fn of_instance(&self, endpoint: &Url, needs_token: bool) -> Result<Issued, Fault> {
         const ROLES: &str = "meta-data/iam/security-credentials/";
         let at = |path: &str| {
             let mut url = endpoint.clone();
@@ -77,10 +77,16 @@ impl Issuer<'_> {
             url
         };
         let lifetime = vec![("x-aws-ec2-metadata-token-ttl-seconds", "300".to_owned())];
-        let session = vec![("x-aws-ec2-metadata-token", self.send("PUT", &at("api/token"), &lifetime, "")?)];
-        let roles = self.send("GET", &at(ROLES), &session, "")?;
-        let role = roles.lines().next().ok_or_else(|| Fault::Permanent("it has none".to_owned()))?;
-        from_json(&self.send("GET", &at(&format!("{ROLES}{role}")), &session, "")?)
+        let keys = |session: Headers| {
+            let roles = self.send("GET", &at(ROLES), &session, "")?;
+            let role = roles.lines().next().ok_or_else(|| Fault::Permanent("it has none".to_owned()))?;
+            from_json(&self.send("GET", &at(&format!("{ROLES}{role}")), &session, "")?)
+        };
+        match self.send("PUT", &at("api/token"), &lifetime, "") {
+            Ok(token) => keys(vec![("x-aws-ec2-metadata-token", token)]),
+            Err(fault) if needs_token => Err(fault),
+            Err(fault) => keys(Vec::new()).map_err(|next| next.about(&format!("{fault}; without a token"))),
+        }
     }
 
     fn assume(&self, action: &str, role: &Role, by: Option<&Credentials>) -> Result<Issued, Fault> {
@@ -93,7 +99,7 @@ impl Issuer<'_> {
         let mut headers = by.map(|keys| self.sign(&url, &body, keys)).unwrap_or_default();
         headers.push(("content-type", "application/x-www-form-urlencoded".to_owned()));
         let answer = self.send("POST", &url, &headers, &body)?;
-        from_fields(&|name| Some(element(&answer, name)?.trim().to_owned()))
+        from_fields(&|name| Some(element(&answer, name)?.trim().to_owned())).map_err(Fault::passing)
     }
 
     /// Returns the headers of Signature Version 4 for a `POST` to STS. rusty-s3 signs only for S3.
@@ -163,9 +169,11 @@ fn from_fields(field: Variables<'_>) -> Result<Issued, Fault> {
     let lacks = |name| Fault::Permanent(format!("the answer has no valid {name}"));
     let needed = |name| field(name).ok_or_else(|| lacks(name));
     let token = field("SessionToken").or_else(|| field("Token"));
+    // The cache of the AWS CLI has this name of the zone.
+    let date = |text: String| text.replace("UTC", "Z").parse().map_err(|_| lacks("Expiration"));
     Ok(Issued {
         keys: credentials(needed("AccessKeyId")?, needed("SecretAccessKey")?, token),
-        expiry: field("Expiration").map(|text| text.parse().map_err(|_| lacks("Expiration"))).transpose()?,
+        expiry: field("Expiration").map(date).transpose()?,
     })
 }
 

@@ -2,6 +2,9 @@
 //!
 //! `source` says where they come from, by the variables and by `profiles`, and `issuer` gets them.
 //!
+//! Only the server decides that keys have expired. During an outage of their source, AWS accepts
+//! them beyond their time, so the last keys stay in use until a renewal succeeds.
+//!
 //! The requests use the node's own HTTP client. `aws-config` needs tokio, `reqsign` is asynchronous
 //! and would add 25 crates to the build, and `aws-creds` brings another HTTP client. The cost is
 //! that SSO works only through `credential_process`. The metadata service is never a fallback, so a
@@ -32,7 +35,7 @@ const MARGIN: Duration = Duration::from_secs(300);
 /// The assumed lifetime of keys without an expiry.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(3600);
 
-/// While the former keys are valid, a failed renewal is retried after this time.
+/// A renewal that fails, or gives expired keys, is retried after this time.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 pub(super) struct Provider {
@@ -65,13 +68,12 @@ impl Provider {
     /// # Errors
     /// Where keys were looked for, or why their source gives none.
     pub(super) fn keys(&self, region: &str, date: Timestamp) -> Result<Credentials, Fault> {
-        let source = self
-            .fixed
-            .clone()
-            .map_or_else(|| Source::choose(&self.variable), Ok)
-            .map_err(Fault::Permanent)?;
+        let chosen = self.fixed.clone().map_or_else(|| Source::choose(&self.variable), Ok);
         let asked = time::now();
         let mut session = self.session.lock();
+        // A program that rewrites a file leaves it empty for a moment.
+        let former_source = |reason| session.as_ref().map(|it| it.source.clone()).ok_or(reason);
+        let source = chosen.or_else(former_source).map_err(Fault::Permanent)?;
         let next = match session.take().filter(|former| former.source == source) {
             Some(former) if asked < former.renewal => former,
             former => Session::renew(source, &Issuer { variable: &self.variable, region, now: date }, former),
@@ -94,13 +96,15 @@ impl Session {
             .issue(&source)
             .map_err(|fault| fault.about(&format!("no credentials from {}", source.name())));
         let now = time::now();
-        match (issued, former.filter(|former| now < former.expiry)) {
-            (Ok(issued), _) => {
-                let left =
-                    |expiry: Timestamp| expiry.duration_since(issuer.now).try_into().unwrap_or_default();
-                let lifetime = issued.expiry.map_or(DEFAULT_LIFETIME, left);
+        let left = |expiry: Timestamp| expiry.duration_since(issuer.now).try_into().unwrap_or_default();
+        let issued = issued.map(|issued| (issued.keys, issued.expiry.map_or(DEFAULT_LIFETIME, left)));
+        let renewal = now + RETRY_PAUSE;
+        match (issued, former.filter(|former| former.keys.is_ok())) {
+            (Ok((_, Duration::ZERO)), Some(former)) if now < former.expiry => Session { renewal, ..former },
+            (Ok((keys, Duration::ZERO)), _) => Session { source, keys: Ok(keys), renewal, expiry: now },
+            (Ok((keys, lifetime)), _) => {
                 let renewal = now + lifetime.saturating_sub(MARGIN).max(lifetime / 2);
-                Session { source, keys: Ok(issued.keys), renewal, expiry: now + lifetime }
+                Session { source, keys: Ok(keys), renewal, expiry: now + lifetime }
             }
             (Err(error), Some(former)) => {
                 tracing::warn!(
@@ -108,7 +112,7 @@ impl Session {
                     %error,
                     "the credentials for S3 are not renewed"
                 );
-                Session { renewal: former.expiry.min(now + RETRY_PAUSE), ..former }
+                Session { renewal, ..former }
             }
             // The requests that have waited for this renewal share its error.
             (Err(fault), None) => Session { source, keys: Err(fault), renewal: now, expiry: now },

@@ -9,7 +9,7 @@ use crate::bucket::s3::Variables;
 
 const KEY: &str = "AWS_ACCESS_KEY_ID";
 const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
-const TOKEN: &str = "AWS_SESSION_TOKEN";
+const TOKENS: [&str; 2] = ["AWS_SESSION_TOKEN", "AWS_SECURITY_TOKEN"];
 
 /// The agents of ECS and EKS. No other machine gets the token of a container without TLS.
 const CONTAINER_HOSTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "[fd00:ec2::23]"];
@@ -32,7 +32,11 @@ pub(super) enum Source {
         by: Box<Source>,
     },
     Container(Url),
-    Instance(Url),
+    Instance {
+        endpoint: Url,
+        /// Version 1 of the metadata service is forbidden.
+        needs_token: bool,
+    },
 }
 
 /// The parameters that name a role and its session to STS.
@@ -53,7 +57,7 @@ impl Source {
             return Ok(source);
         }
         // A mistyped name must not select another identity.
-        let is_known = name == "default" || files.value(&name, "region").is_some();
+        let is_known = name == "default" || files.has(&name);
         let others = || Source::web_identity(variable).or_else(|| Source::container(variable));
         is_known.then(others).flatten().unwrap_or_else(|| {
             Err(format!(
@@ -75,17 +79,22 @@ impl Source {
     /// The metadata service is turned off, or its address is invalid.
     pub(super) fn instance(variable: Variables<'_>) -> Result<Source, String> {
         const ENDPOINT: &str = "AWS_EC2_METADATA_SERVICE_ENDPOINT";
-        let is = |name, value| variable(name).is_some_and(|own| own.eq_ignore_ascii_case(value));
-        if is("AWS_EC2_METADATA_DISABLED", "true") {
+        if variable("AWS_EC2_METADATA_DISABLED").is_some_and(|it| it.eq_ignore_ascii_case("true")) {
             return Err("AWS_EC2_METADATA_DISABLED forbids the role of the instance".to_owned());
         }
+        let files = Profiles::read(variable);
+        let profile = profiles::chosen(variable);
+        // A profile has these names without their prefix.
+        let setting = |name: &str| variable(name).or_else(|| files.value(&profile, &name["AWS_".len()..]));
+        let is = |name, value| setting(name).is_some_and(|own| own.eq_ignore_ascii_case(value));
         let host = if is("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE", "IPv6") {
             "[fd00:ec2::254]"
         } else {
             "169.254.169.254"
         };
-        let endpoint = variable(ENDPOINT).unwrap_or_else(|| format!("http://{host}"));
-        location::endpoint(&endpoint).map(Source::Instance).map_err(|reason| format!("{ENDPOINT}: {reason}"))
+        let endpoint = setting(ENDPOINT).unwrap_or_else(|| format!("http://{host}"));
+        let endpoint = location::endpoint(&endpoint).map_err(|reason| format!("{ENDPOINT}: {reason}"))?;
+        Ok(Source::Instance { endpoint, needs_token: is("AWS_EC2_METADATA_V1_DISABLED", "true") })
     }
 
     /// Its name in an error.
@@ -96,7 +105,7 @@ impl Source {
             Source::WebIdentity { .. } => "the web identity",
             Source::Assumed { .. } => "the role of the profile",
             Source::Container(_) => "the endpoint of the container",
-            Source::Instance(_) => "the role of the instance",
+            Source::Instance { .. } => "the role of the instance",
         }
     }
 
@@ -173,7 +182,8 @@ fn role(arn: String, session: Option<String>) -> Role {
 
 /// A profile has the names of the variables, in lower case.
 fn keys(value: Variables<'_>) -> Option<Source> {
-    Some(Source::Keys(credentials(value(KEY)?, value(SECRET)?, value(TOKEN))))
+    let token = TOKENS.into_iter().find_map(value);
+    Some(Source::Keys(credentials(value(KEY)?, value(SECRET)?, token)))
 }
 
 pub(super) fn credentials(key: String, secret: String, token: Option<String>) -> Credentials {

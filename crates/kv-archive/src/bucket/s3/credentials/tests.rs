@@ -66,16 +66,20 @@ fn xml(key: &str, expiry: &str) -> String {
 fn a_web_identity_is_renewed_with_the_newest_token() {
     in_runtime(|| {
         let busy = refusal(400, "", "IDPCommunicationError");
-        let cloud = Cloud::start(&[&xml("one", PAST), &busy, &xml("two", FUTURE)], &[&*stored("a"); 3]);
+        let unverified = refusal(400, "", "InvalidIdentityToken");
+        let cloud = Cloud::start(
+            &[&unverified, &answer(200, "", "<Cred"), &xml("one", PAST), &busy, &xml("two", FUTURE)],
+            &[&stored("a"), &refusal(400, "", "ExpiredToken"), &stored("a"), &stored("a")],
+        );
         let file = cloud.file("token", "");
         let bucket = cloud.bucket("", &[("AWS_WEB_IDENTITY_TOKEN_FILE", &file), ("AWS_ROLE_ARN", "arn:a/b")]);
         for token in ["first\n", "second", "third"] {
             cloud.file("token", token);
             bucket.put("x", b"").unwrap();
         }
-        cloud.assert_signed_by(&["one", "two", "two"]);
+        cloud.assert_signed_by(&["one", "one", "two", "two"]);
         assert_has(&cloud.asked(0), &["Action=AssumeRoleWithWebIdentity&", "RoleArn=arn%3Aa%2Fb&"]);
-        assert!(cloud.asked(0).ends_with("Token=first") && cloud.asked(2).ends_with("Token=second"));
+        assert!(cloud.asked(0).ends_with("Token=first") && cloud.asked(4).ends_with("Token=second"));
     });
 }
 
@@ -98,19 +102,117 @@ fn the_keys_of_a_container_are_renewed_when_s3_takes_them_for_expired() {
 }
 
 #[test]
-fn a_failed_renewal_keeps_valid_keys_and_repeats_no_answer() {
+fn a_failed_renewal_keeps_the_keys_beyond_their_time_and_repeats_no_answer() {
     in_runtime(|| {
         let denied = answer(403, "", "<Code>AccessDenied</Code><Message>hunter</Message>");
-        let server = Server::start(&[&json("one", "2020-01-01T01:00:00Z"), &denied, &denied]);
+        let valid = json("one", "2020-01-01T01:00:00UTC");
+        let server = Server::start(&[&valid, &json("old", PAST), &denied, &json("two", PAST), &denied]);
         let issuer = Issuer { variable: &|_| None, region: "auto", now: PAST.parse().unwrap() };
         let renew =
             |former| Session::renew(Source::Container(server.endpoint.parse().unwrap()), &issuer, former);
-        let first = renew(None);
-        assert_eq!(first.expiry - first.renewal, MARGIN);
-        let second = renew(Some(first));
-        assert_eq!(second.keys.as_ref().unwrap().key(), "one");
-        let error = renew(Some(Session { expiry: time::now(), ..second })).keys.unwrap_err().to_string();
+        let mut session = renew(None);
+        assert_eq!(session.expiry - session.renewal, MARGIN);
+        for (has_expired, key) in [(false, "one"), (true, "one"), (true, "two")] {
+            let began = time::now();
+            session =
+                renew(Some(Session { expiry: if has_expired { began } else { session.expiry }, ..session }));
+            assert_eq!(session.keys.as_ref().unwrap().key(), key);
+            assert!((began..=time::now()).contains(&(session.renewal - RETRY_PAUSE)));
+        }
+        let error = renew(None).keys.unwrap_err().to_string();
         assert!(error.ends_with("answers 403 AccessDenied"), "{error}");
+    });
+}
+
+#[test]
+fn expired_keys_serve_until_s3_refuses_them_and_then_the_error_names_their_source() {
+    in_runtime(|| {
+        let down = answer(500, "", "");
+        let cloud = Cloud::start(
+            &[&json("one", PAST), &down, &down, &down, &down],
+            &[&stored("a"), &stored("a"), &refusal(403, "", "InvalidAccessKeyId")],
+        );
+        let bucket = cloud.bucket("", &[("AWS_CONTAINER_CREDENTIALS_FULL_URI", &cloud.issuer.endpoint)]);
+        (0..2).for_each(|_| bucket.put("x", b"").unwrap());
+        assert_has(&bucket.put("x", b"").unwrap_err().to_string(), &["the container", "answers 500"]);
+        cloud.assert_signed_by(&["one"; 3]);
+    });
+}
+
+#[test]
+fn any_answer_of_a_container_or_an_instance_is_retried() {
+    in_runtime(|| {
+        let keys = json("one", FUTURE);
+        let [token, role] = ["session", "nodes"].map(|text| answer(200, "", text));
+        for (status, text) in [(400, ""), (401, ""), (404, ""), (200, ""), (200, "{\"Code\": \"Failure\"}")] {
+            let bad = answer(status, "", text);
+            let cloud =
+                Cloud::start(&[&bad, &keys, &token, &role, &bad, &token, &role, &keys], &[&*stored("a"); 2]);
+            let container = [("AWS_CONTAINER_CREDENTIALS_FULL_URI", &*cloud.issuer.endpoint)];
+            cloud.bucket("", &container).put("x", b"").unwrap();
+            cloud.bucket("&credentials=instance", &[]).put("x", b"").unwrap();
+            cloud.assert_signed_by(&["one"; 2]);
+        }
+    });
+}
+
+#[test]
+fn a_metadata_service_without_tokens_is_used_unless_that_is_forbidden() {
+    in_runtime(|| {
+        let refused = answer(405, "", "");
+        let served = [&*refused, &answer(200, "", "nodes"), &json("one", FUTURE)];
+        let cloud = Cloud::start(&[&served[..], &[&*refused; 5]].concat(), &[&stored("a")]);
+        let put = || cloud.bucket("&credentials=instance", &[]).put("x", b"");
+        put().unwrap();
+        cloud.file(".aws/config", "[default]\nec2_metadata_v1_disabled = true");
+        assert_has(&put().unwrap_err().to_string(), &["answers 405"]);
+        assert!(!cloud.asked(2).contains("metadata-token"));
+        assert!((3..8).all(|number| cloud.asked(number).starts_with("PUT ")));
+    });
+}
+
+#[test]
+fn a_file_that_is_being_rewritten_keeps_its_keys() {
+    in_runtime(|| {
+        let cloud = Cloud::start(&[], &[&*stored("a"); 3]);
+        let bucket = cloud.bucket("", &[]);
+        let profile = |key| {
+            format!(
+                "[default]\naws_access_key_id={key}\naws_secret_access_key=s\naws_session_token={key}-token"
+            )
+        };
+        for text in [profile("one"), String::new(), profile("two")] {
+            cloud.file(".aws/credentials", &text);
+            bucket.put("x", b"").unwrap();
+        }
+        cloud.assert_signed_by(&["one", "one", "two"]);
+    });
+}
+
+/// It only chooses sources, which sends nothing.
+#[test]
+fn profiles_are_read_as_the_aws_cli_reads_them() {
+    in_runtime(|| {
+        let cloud = Cloud::start(&[], &[]);
+        let config = "[profile \"a b\"]\naws_access_key_id: key\naws_secret_access_key = s:=\n\
+            s3 =\n  aws_access_key_id = nested\naws_security_token = token\n\
+            [profile plain]\noutput = json\nec2_metadata_service_endpoint = http://localhost:1\n\
+            [profile tool]\ncredential_process = a\\ b \"c\\\"\\d\" 'e\\'";
+        cloud.file("settings", config);
+        let of = |profile| {
+            environment(&[
+                ("HOME", cloud.home.path().to_str().unwrap()),
+                ("AWS_CONFIG_FILE", "~/settings"),
+                ("AWS_DEFAULT_PROFILE", profile),
+                ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://localhost:1"),
+            ])
+        };
+        let endpoint: url::Url = "http://localhost:1".parse().unwrap();
+        let choose = |profile| Source::choose(&of(profile)).unwrap();
+        assert!(choose("a b") == Source::Keys(Credentials::new_with_token("key", "s:=", "token")));
+        assert!(choose("plain") == Source::Container(endpoint.clone()));
+        assert!(choose("tool") == Source::Process(["a b", "c\"\\d", "e\\"].map(String::from).into()));
+        assert!(Source::instance(&of("plain")) == Ok(Source::Instance { endpoint, needs_token: false }));
     });
 }
 
