@@ -1,5 +1,7 @@
 //! Batches of programs that are safe to retry, such as those of an import.
 //!
+//! A batch may have any length: `fitting` splits it into requests that every node takes.
+//!
 //! The cost of a batch is not known in advance. So after an attempt that is late, the next one has
 //! half of the programs and twice the time.
 //!
@@ -11,9 +13,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::time;
+use kv_protocol::command::program::MAX_PROGRAMS;
 use kv_protocol::command::{Call, Choice, Error, Program, Reply, Request, Write};
 use kv_protocol::slots::{ShardId, slot};
-use kv_protocol::table::{Route, runs_lua};
+use kv_protocol::table::{Route, only_reads, runs_lua};
 use kv_protocol::wire::programs::{ProgramAnswer, RunError};
 
 use super::transactions::{outcome_of, reply_of};
@@ -25,6 +28,9 @@ const MAX_STALL: Duration = Duration::from_secs(600);
 /// The time for an attempt grows up to this, or up to the clerk's timeout.
 const MAX_ATTEMPT: Duration = Duration::from_secs(60);
 
+/// Most bytes of a request with several programs: half of the lowest `max_frame_bytes`.
+const REQUEST_BYTES: usize = 512 << 10;
+
 /// A batch in progress.
 struct Batch<'a> {
     /// The programs without a reply.
@@ -33,6 +39,8 @@ struct Batch<'a> {
     /// Most programs of the next attempt.
     window: usize,
     attempt_timeout: Duration,
+    /// Whether a program that writes may have been executed.
+    may_have_written: bool,
 }
 
 /// Lets a write go on after the clerk's timeout, as long as the slot of `key` is served.
@@ -59,6 +67,8 @@ impl Extension {
 enum Halt {
     /// The deadline has passed, with this error of the last attempt.
     Late(String),
+    /// The deadline has passed, and the last node that was asked does not know the request.
+    Unsupported(String),
     /// No further attempt may be made.
     Failed(ClerkError),
 }
@@ -71,7 +81,8 @@ impl Clerk {
     /// # Errors
     /// [`ClerkError::Invalid`] if one is refused, [`ClerkError::OutcomeUnknown`] if the deadline
     /// passed, or at the first unknown outcome of a program that runs or loads Lua code. Some may
-    /// have been executed.
+    /// have been executed. [`ClerkError::NotAppended`] if the deadline passed, and certainly none
+    /// has changed anything.
     pub fn repeat_until_done(&self, programs: &[Program]) -> Result<(), ClerkError> {
         let mut batch = self.batch_of(programs);
         let mut progress = time::now();
@@ -82,8 +93,7 @@ impl Clerk {
                 Ok(()) => progress = time::now(),
                 Err(Halt::Late(_))
                     if time::now() < progress + MAX_STALL && self.is_served(first_key(next)) => {}
-                Err(Halt::Late(reason)) => return Err(ClerkError::OutcomeUnknown { reason }),
-                Err(Halt::Failed(error)) => return Err(error),
+                Err(halt) => return Err(batch.error(halt)),
             }
         }
         Ok(())
@@ -93,17 +103,12 @@ impl Clerk {
     /// up after the clerk's timeout without progress.
     ///
     /// # Errors
-    /// As [`Clerk::repeat_until_done`]. A single program with Lua code gets
-    /// [`ClerkError::NotAppended`] if all attempts were refused.
+    /// As [`Clerk::repeat_until_done`].
     #[doc(hidden)]
     pub fn replies(&self, programs: &[Program]) -> Result<Vec<Reply>, ClerkError> {
         let mut batch = self.batch_of(programs);
         while !batch.rest.is_empty() {
-            self.advance(&mut batch, self.attempts()).map_err(|halt| match (halt, programs) {
-                (Halt::Late(reason), [only]) if runs_lua(only) => ClerkError::NotAppended { reason },
-                (Halt::Late(reason), _) => ClerkError::OutcomeUnknown { reason },
-                (Halt::Failed(error), _) => error,
-            })?;
+            self.advance(&mut batch, self.attempts()).map_err(|halt| batch.error(halt))?;
         }
         Ok(batch.replies)
     }
@@ -149,7 +154,13 @@ impl Clerk {
 
     fn batch_of<'a>(&self, programs: &'a [Program]) -> Batch<'a> {
         let attempt_timeout = self.shared.config.attempt_timeout.min(self.shared.config.timeout);
-        Batch { rest: programs, replies: Vec::new(), window: programs.len(), attempt_timeout }
+        Batch {
+            rest: programs,
+            replies: Vec::new(),
+            window: MAX_PROGRAMS,
+            attempt_timeout,
+            may_have_written: false,
+        }
     }
 
     /// Whether a leader answers a read of a key.
@@ -161,7 +172,7 @@ impl Clerk {
     fn advance(&self, batch: &mut Batch<'_>, mut attempts: Attempts) -> Result<(), Halt> {
         let rest = batch.rest;
         loop {
-            let sent = &rest[..batch.window.min(rest.len())];
+            let sent = fitting(rest, batch.window);
             let began = time::now();
             // Lua code has no second attempt after a late one, so it gets the whole time.
             let deadline = match sent.iter().any(runs_lua) {
@@ -178,6 +189,8 @@ impl Clerk {
                 let reason = format!("{cause}. Lua code is not sent again, because it may have ended a node");
                 return Err(Halt::Failed(ClerkError::OutcomeUnknown { reason }));
             }
+            batch.may_have_written |= may_have_written(sent, &result);
+            let is_unsupported = matches!(result, Err(RunError::Unsupported(_)));
             match result {
                 Ok(answers) => batch.take(answers, &mut attempts).map_err(Halt::Failed)?,
                 Err(RunError::Refused(message)) => return Err(Halt::Failed(ClerkError::Invalid { message })),
@@ -187,9 +200,31 @@ impl Clerk {
                 return Ok(());
             }
             if !attempts.pause() {
-                return Err(Halt::Late(attempts.reason));
+                let halt = if is_unsupported { Halt::Unsupported } else { Halt::Late };
+                return Err(halt(attempts.reason));
             }
         }
+    }
+}
+
+/// Returns the programs of the next request: the first one, and those that fit beside it.
+fn fitting(programs: &[Program], most: usize) -> &[Program] {
+    let mut bytes = 0;
+    let fits = |program: &&Program| {
+        bytes += program.payload_bytes();
+        bytes <= REQUEST_BYTES
+    };
+    &programs[..programs.iter().take(most).take_while(fits).count().max(1)]
+}
+
+/// Whether an attempt may have executed a program that writes.
+fn may_have_written(sent: &[Program], result: &Result<Vec<ProgramAnswer>, RunError>) -> bool {
+    match result {
+        Ok(answers) => sent.iter().zip(answers).any(|(program, answer)| {
+            matches!(answer, Ok(_) | Err(Error::OutcomeUnknown { .. })) && !only_reads(program)
+        }),
+        Err(RunError::Unknown(_)) => !sent.iter().all(only_reads),
+        Err(_) => false,
     }
 }
 
@@ -210,6 +245,17 @@ fn unknown_script<'a>(sent: &[Program], result: &'a Result<Vec<ProgramAnswer>, R
 }
 
 impl Batch<'_> {
+    /// Returns the error for a batch that ends without all replies.
+    fn error(&self, halt: Halt) -> ClerkError {
+        match halt {
+            Halt::Failed(error) => error,
+            Halt::Late(reason) | Halt::Unsupported(reason) if self.may_have_written => {
+                ClerkError::OutcomeUnknown { reason }
+            }
+            Halt::Late(reason) | Halt::Unsupported(reason) => ClerkError::NotAppended { reason },
+        }
+    }
+
     /// Takes the replies up to the first program that must be retried.
     fn take(
         &mut self,

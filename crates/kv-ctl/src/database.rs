@@ -176,10 +176,7 @@ impl Database<'_> {
     fn read(&self, commands: impl IntoIterator<Item = Vec<Bytes>>) -> Result<Vec<Reply>> {
         let program = |words| Program::Single(Call { database: self.number, words });
         let programs: Vec<Program> = commands.into_iter().map(program).collect();
-        self.clerk.run(move |clerk| clerk.replies(&programs)).map_err(|error| match error {
-            ClerkError::OutcomeUnknown { reason } => ClerkError::NotAppended { reason },
-            error => error,
-        })
+        self.clerk.run(move |clerk| clerk.replies(&programs))
     }
 }
 

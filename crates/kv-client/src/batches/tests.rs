@@ -77,6 +77,61 @@ fn a_batch_fails_soon_if_reads_fail_too_and_otherwise_after_the_longest_stall() 
     }
 }
 
+/// Takes what a node with the lowest limits takes, and gives each program the same answer.
+struct Strict(Result<ProgramAnswer, Status>);
+
+impl KvProgram for Strict {
+    fn run(
+        &self,
+        _: &CallContext,
+        request: ExecuteRequest,
+        out: TypedOutgoing<ExecuteResponse>,
+    ) -> Result<(), Status> {
+        if request.batch.len() > 1 << 20 {
+            return Err(Status::invalid_argument("the frame is too long"));
+        }
+        let programs =
+            decode_programs(request.batch).map_err(|it| Status::invalid_argument(it.to_string()))?;
+        let answers = encode_answers(&vec![self.0.clone()?; programs.len()], Types::Flat);
+        out.send(&ExecuteResponse { answers, leader: String::new() })?;
+        Ok(())
+    }
+}
+
+/// Returns the number of replies to `count` times a command with a key of `bytes`.
+fn replies(server: Strict, command: &'static str, count: usize, bytes: usize) -> Result<usize, ClerkError> {
+    let body = move || {
+        let builder = Server::builder().service(KvProgramServer::new(server));
+        let server = builder.bind("127.0.0.1:0".parse().unwrap()).unwrap().spawn();
+        let clerk = Clerk::new(vec![server.local_addr()], ClerkConfig::default()).unwrap();
+        let program =
+            Program::Single(Call { database: 0, words: vec![command.into(), vec![0; bytes].into()] });
+        clerk.replies(&vec![program; count]).map(|replies| replies.len())
+    };
+    Sim::new(1).hooks(false).stack_size(1 << 20).run(|| Host::new("both").spawn(body).join().unwrap())
+}
+
+#[test]
+fn a_batch_is_split_by_the_count_and_the_bytes_of_a_request() {
+    for (count, bytes) in [(10 * MAX_PROGRAMS + 1, 1), (100, 60_000), (2, REQUEST_BYTES + 1)] {
+        assert_eq!(replies(Strict(Ok(Ok(Reply::OK))), "DEL", count, bytes).unwrap(), count);
+    }
+}
+
+#[test]
+fn the_outcome_is_unknown_only_if_a_write_may_have_been_executed() {
+    let lost = || Ok(Err(Error::OutcomeUnknown { reason: "lost".into() }));
+    assert!(matches!(replies(Strict(lost()), "DEL", 2, 1), Err(ClerkError::OutcomeUnknown { .. })));
+    for (answer, command) in [
+        (lost(), "GET"),
+        (Ok(Err(Error::refused(Refusal::NoLeader))), "DEL"),
+        (Err(Status::invalid_argument("unknown")), "DEL"),
+    ] {
+        let result = replies(Strict(answer), command, 2, 1);
+        assert!(matches!(result, Err(ClerkError::NotAppended { .. })), "{command}: {result:?}");
+    }
+}
+
 /// Fails its first call, with an error as the answer or without an answer.
 struct FailsOnce {
     error: Option<Error>,

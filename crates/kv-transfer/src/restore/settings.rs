@@ -74,7 +74,10 @@ impl Settings {
             };
             match if is_dry { Ok(()) } else { write() } {
                 Ok(()) => drop(loaded.settings.insert(setting.name, setting.to_string())),
-                Err(reason) => loaded.shortfalls.push(left_out(setting, &reason) + ". CONFIG SET changes it"),
+                Err(reason) => loaded.shortfalls.push(format!(
+                    "the setting {} \"{setting}\" is not confirmed: {reason}. CONFIG SET changes it",
+                    setting.name
+                )),
             }
         }
     }
