@@ -279,7 +279,8 @@ pub(crate) enum Command {
     /// Import the keys, TTLs and functions of Redis or Valkey into an empty cluster
     ///
     /// The source is checked first. If it is damaged, or has keys that the cluster cannot hold,
-    /// such as those of modules, nothing is written.
+    /// such as those of modules, nothing is written. Without --follow, the import fails if the source
+    /// changes meanwhile.
     Import {
         /// An RDB file such as dump.rdb, an append-only file, a directory such as appendonlydir or
         /// its manifest, - for standard input, or a running server:
@@ -299,6 +300,10 @@ pub(crate) enum Command {
         /// Of a Redis Cluster, read only the node of the URL, and not all masters
         #[arg(long)]
         one_node: bool,
+        /// Exit with 0 also if the source takes writes or evicts keys meanwhile, as a cache does.
+        /// The copy may then lack keys, and is no snapshot
+        #[arg(long, conflicts_with = "way")]
+        accept_changes: bool,
         #[command(flatten)]
         flags: kv_transfer::load::LoadFlags,
         #[command(flatten)]

@@ -51,7 +51,7 @@ use kv_protocol::wire::Extent;
 use kv_store::acl::record;
 use kv_transfer::load::{LoadFlags, Policy};
 use kv_transfer::restore::run_one;
-use kv_transfer::{backup, export, follow, import, redis, say};
+use kv_transfer::{backup, export, follow, import, redis, say, scan};
 
 use arguments::{Arguments, Command};
 use database::Database;
@@ -334,7 +334,7 @@ impl Session {
             }
             Command::Restore(restore) => restore.run(self),
             Command::Archive { action } => action.run(self),
-            Command::Import { source, force, skip_others, one_node, flags, redis_tls, live } => {
+            Command::Import { source, force, skip_others, one_node, accept_changes, flags, redis_tls, live } => {
                 if (source.is_none() || live.follow || live.take_over) && *flags != LoadFlags::default() {
                     let message = "--keep-existing, --partial, --evict and --left-out do not apply to a server that is followed";
                     return Err(CtlError::Usage(message.to_owned()));
@@ -366,10 +366,15 @@ impl Session {
                     return self.follow(import, redis_tls);
                 }
                 may_fill(clerk, None, *force || flags.keep_existing)?;
-                let policy =
-                    Policy { replaces: *force, skips_others: *skip_others, is_dry: false, flags: flags.clone() };
+                let policy = Policy {
+                    replaces: *force,
+                    skips_others: *skip_others,
+                    is_dry: false,
+                    accepts_changes: *accept_changes,
+                    flags: flags.clone(),
+                };
                 let imported = match address {
-                    Some(address) => import::import_server(clerk, address, *one_node, self.limits, policy),
+                    Some(address) => scan::import_server(clerk, address, *one_node, self.limits, policy),
                     None => import::import_files(clerk, source, self.limits, policy),
                 };
                 let mut imported = imported.map_err(CtlError::Start)?;

@@ -70,6 +70,10 @@ pub struct Link {
     /// messages.
     #[serde(default)]
     pub idle_bytes: u64,
+    /// The keys of the master that the copy has left out with `--skip-others`. `None` if a release
+    /// up to 0.5.0 has written the record.
+    #[serde(default)]
+    pub left_out: Option<u64>,
 }
 
 /// The history `id` has the first `offset` bytes of the history `former`.

@@ -1,7 +1,7 @@
 //! `kvctl backup`: all keys in one file of Redis commands, and the decoder of such a file.
 
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::{self, BufRead as _, BufReader, Seek as _, Write as _};
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
@@ -25,6 +25,10 @@ const LIMITS: decode::Limits = decode::Limits {
     inline_bytes: 1,
     batch_requests: 256,
 };
+
+/// How a `SELECT` begins, and the whole command for the first database.
+const SELECT: &[u8] = b"*2\r\n$6\r\nSELECT\r\n";
+const SELECT_FIRST: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
 
 /// Writes all keys to a new file, and returns their number.
 ///
@@ -103,6 +107,32 @@ pub fn is_empty(clerk: &BlockingClerk, chosen: Option<Slots>) -> Result<bool, Cl
             Ok(()) => Ok(true),
         }
     })
+}
+
+/// Whether a file of commands can be the beginning of a backup: it has no other commands.
+///
+/// An append-only file of Redis may have only such commands, too. It begins with a `SELECT`, which
+/// a backup does only if database 0 is empty. The name of the file decides in that case.
+///
+/// # Errors
+/// The file cannot be read.
+pub(crate) fn resembles(mut file: &File, path: &Path) -> io::Result<bool> {
+    file.rewind()?;
+    let mut input = BufReader::new(file);
+    let head = input.fill_buf()?;
+    let is_named_aof = path.file_name().is_some_and(|name| name.to_string_lossy().contains(".aof"));
+    if !head.starts_with(b"*") || head.starts_with(if is_named_aof { SELECT } else { SELECT_FIRST }) {
+        return Ok(false);
+    }
+    let mut records = Records::new();
+    while let part @ [_, ..] = input.fill_buf()? {
+        let length = part.len();
+        if records.add(part, |_| Ok(())).is_err() {
+            return Ok(false);
+        }
+        input.consume(length);
+    }
+    Ok(true)
 }
 
 /// What one command of a backup writes.

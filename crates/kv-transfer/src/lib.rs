@@ -30,5 +30,6 @@ pub mod offline;
 pub mod progress;
 pub mod redis;
 pub mod restore;
+pub mod scan;
 mod servers;
 pub mod terminal;

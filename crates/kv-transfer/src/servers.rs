@@ -11,12 +11,21 @@ use crate::redis::{Connection, ServerAddress, is_error, typed};
 pub(crate) const ONE_SHARD: &str = "the source has a part of the keys of a Redis Cluster: import from each of its \
     masters, with --force, or all at once from the URL of one node";
 
+/// Memory that a server needs for a new client: its buffers, and a latency histogram for each
+/// command at its first call.
+pub(crate) const CLIENT_BYTES: u64 = 384 << 10;
+
 /// The reply to `INFO`.
 pub(crate) struct Info(String);
 
 impl Info {
     pub(crate) fn ask(redis: &mut Connection) -> Result<Info, String> {
         Info::of(redis.ask(&cmd("INFO"))?)
+    }
+
+    /// Sends `INFO ALL`, whose reply also has the calls of each command.
+    pub(crate) fn ask_all(redis: &mut Connection) -> Result<Info, String> {
+        Info::of(redis.ask(cmd("INFO").arg("ALL"))?)
     }
 
     /// Sends `INFO`. The result has no fields if the user may not run that command.
@@ -26,7 +35,11 @@ impl Info {
     }
 
     pub(crate) fn of(reply: Reply) -> Result<Info, String> {
-        Ok(Info(String::from_utf8_lossy(&typed::<Vec<u8>>(reply)?).into_owned()))
+        let is_refused = ["NOPERM", "ERR unknown command"].iter().any(|start| is_error(&reply, start));
+        let advice =
+            if is_refused { ". kvctl needs INFO: allow it with +info, or import a file" } else { "" };
+        let text = typed::<Vec<u8>>(reply).map_err(|problem| problem + advice)?;
+        Ok(Info(String::from_utf8_lossy(&text).into_owned()))
     }
 
     pub(crate) fn is_sentinel(&self) -> bool {
@@ -39,6 +52,36 @@ impl Info {
 
     pub(crate) fn is_shard(&self) -> bool {
         self.field("cluster_enabled") == Some("1")
+    }
+
+    pub(crate) fn is_moon(&self) -> bool {
+        self.field("moon_version").is_some()
+    }
+
+    pub(crate) fn is_replica(&self) -> bool {
+        self.field("role") == Some("slave")
+    }
+
+    /// Returns the bytes below `maxmemory`. `None` if buffers count toward no limit: the server has
+    /// none, is a replica, which ignores it by default, or is Moon.
+    pub(crate) fn free_memory(&self) -> Option<u64> {
+        let most =
+            self.number("maxmemory").filter(|most| *most > 0 && !self.is_replica() && !self.is_moon())?;
+        let uncounted = self.number("mem_not_counted_for_evict").unwrap_or(0);
+        Some(most.saturating_sub(self.number("used_memory")?.saturating_sub(uncounted)))
+    }
+
+    /// Whether the server is a cache at its limit, whose clients expect evictions.
+    pub(crate) fn has_evicted(&self) -> bool {
+        self.number("evicted_keys").is_some_and(|keys| keys > 0)
+    }
+
+    /// Returns the names of commands, such as `xgroup|create`, with the numbers of their calls.
+    pub(crate) fn calls(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.0.lines().filter_map(|line| {
+            let (name, figures) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
+            Some((name, figures.split(',').next()?.parse().ok()?))
+        })
     }
 
     pub(crate) fn field(&self, name: &str) -> Option<&str> {
@@ -155,6 +198,14 @@ pub(crate) fn moving_slot(master: &mut Connection) -> Result<Option<u16>, String
 fn distinct<'a>(servers: impl Iterator<Item = &'a ServerAddress>) -> Vec<ServerAddress> {
     let mut seen = HashSet::new();
     servers.filter(|server| seen.insert(server.to_string())).cloned().collect()
+}
+
+#[cfg(test)]
+impl Info {
+    /// Takes fields that blanks separate.
+    pub(crate) fn with(fields: &str) -> Info {
+        Info(fields.replace(' ', "\r\n"))
+    }
 }
 
 #[cfg(test)]

@@ -280,10 +280,14 @@ impl Iterator for Joined {
             if self.backups.is_empty() {
                 return Some(Ok(self.all.command().into()));
             }
+            self.first = Totals::default();
+            // Only an append-only file begins with `SELECT 0`, so an import can distinguish them.
+            if self.all == Totals::default() {
+                return self.next();
+            }
             // The next one begins in the first database.
             let mut select = Vec::new();
             put(&mut select, &[b"SELECT", b"0"]);
-            self.first = Totals::default();
             part = select.into();
         } else {
             self.first.add(&part);

@@ -19,6 +19,7 @@ use super::{Fault, Import, large_stack};
 use crate::import::{check_part, load_part, read};
 use crate::load::{Loader, Policy, Preflight, counted};
 use crate::redis::{Connection, ServerAddress, typed};
+use crate::servers::{CLIENT_BYTES, Info};
 
 /// How often a file is asked for whose transfer breaks off.
 const ATTEMPTS: u32 = 3;
@@ -48,12 +49,31 @@ pub(super) fn prepare(
             "its commands may have keys of several slots. Follow it without shards, and enable them later";
         return Err(format!("{} is no Redis Cluster: {problem}", import.address));
     }
-    Ok(origin
-        .masters()?
-        .into_iter()
-        .enumerate()
-        .map(|(index, (slots, _))| Relay::new(index, slots))
-        .collect())
+    let masters = origin.masters()?;
+    for (_, address) in &masters {
+        // The copy itself reports a master that does not answer.
+        if let Ok(info) = Connection::open(address).and_then(|mut it| Info::ask_if_allowed(&mut it)) {
+            check_backlog(&info).map_err(|problem| format!("{address} {problem}"))?;
+        }
+    }
+    Ok(masters.into_iter().enumerate().map(|(index, (slots, _))| Relay::new(index, slots)).collect())
+}
+
+/// The first replica makes a master create its backlog, which counts toward `maxmemory`, and goes
+/// on growing after the replica has left.
+///
+/// # Errors
+/// The backlog would bring the master to its limit.
+fn check_backlog(info: &Info) -> Result<(), String> {
+    let has_backlog = info.number("repl_backlog_active") == Some(1);
+    let needed = info.number("repl_backlog_size").unwrap_or(0) + CLIENT_BYTES;
+    match info.free_memory() {
+        Some(free) if free < needed && !has_backlog && !info.has_evicted() => Err(format!(
+            "would evict keys or refuse writes: a replica and its backlog need {needed} bytes, and {free} are \
+             free. Raise maxmemory there, or lower repl-backlog-size"
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Copies all masters, while the relays receive what follows. Returns the record after that.
@@ -180,6 +200,7 @@ fn check<'a>(
     preflight.freeze_at(frozen_ms);
     let mut links = Vec::new();
     for (relay, (file, Position { id, offset })) in relays.iter().zip(files) {
+        let refused_before = preflight.refused_keys();
         let database =
             read(file, |part| if part == Part::Slot { Ok(()) } else { check_part(&mut preflight, part) })?;
         links.push(Link {
@@ -188,6 +209,7 @@ fn check<'a>(
             offset: *offset,
             database,
             idle_bytes: 0,
+            left_out: Some(preflight.refused_keys() - refused_before),
         });
     }
     let libraries = preflight.take_libraries();
@@ -196,4 +218,27 @@ fn check<'a>(
         links,
         libraries,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_master_without_room_for_its_first_backlog_is_not_copied() {
+        let passes = |fields: &str| {
+            let info = format!("{fields} maxmemory:9000000 used_memory:7000000 repl_backlog_size:2000000");
+            check_backlog(&Info::with(&info)).is_ok()
+        };
+        assert!(!passes("role:master repl_backlog_active:0 evicted_keys:0"));
+        for fields in [
+            "repl_backlog_size:1000000",
+            "maxmemory:0",
+            "repl_backlog_active:1",
+            "evicted_keys:1",
+            "role:slave",
+        ] {
+            assert!(passes(fields), "{fields}");
+        }
+    }
 }

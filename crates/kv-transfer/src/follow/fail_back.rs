@@ -214,6 +214,7 @@ fn promote(store: &Store<'_>, address: &ServerAddress, force: bool) -> Result<Du
     let link = info.field("master_replid").zip(info.number("second_repl_offset")).map(|(id, first)| Link {
         id: id.to_owned(),
         offset: first.saturating_sub(1),
+        left_out: Some(0),
         ..Link::default()
     });
     let link = link.ok_or_else(|| format!("{address} reports no position in INFO"))?;

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
+use kv_protocol::command::program::DATABASES;
 use kv_protocol::source::{Link, Monitoring, Phase, Source, WayBackStep};
 use kv_store::replication::{COMMANDS, FIELD_TTL_COMMAND};
 
@@ -66,6 +67,7 @@ pub(super) fn gather(
         Err(problem) => Pausable { address: address.to_string(), version: None, refusal: Some(problem) },
     }));
     let replica = node.map(|node| replica(&mut masters[0], node, source)).transpose()?;
+    let left_out = left_out(source, &mut masters)?;
     let streams = streams(store, source.copy, &mut masters)?;
     let lacks_backlog =
         |stream: &Stream| stream.position().is_ok_and(|(history, offset)| !history.has_backlog_after(offset));
@@ -76,7 +78,7 @@ pub(super) fn gather(
         );
     }
     Ok(Gathered {
-        facts: Facts { streams, is_followed, moving_slots, paused, sentinels: found, replica },
+        facts: Facts { streams, is_followed, moving_slots, paused, sentinels: found, left_out, replica },
         masters,
         replicas,
         sentinels,
@@ -92,6 +94,21 @@ pub(super) fn streams(store: &Store<'_>, copy: u64, masters: &mut [Server]) -> R
         Ok(Stream { address: master.address.to_string(), links, history: History::of(&master.info()?) })
     };
     masters.iter_mut().enumerate().map(stream).collect()
+}
+
+/// Counts the keys that only the masters have. Without a record of them, only the keys in databases
+/// that the store lacks are known.
+fn left_out(source: &Source, masters: &mut [Server]) -> Result<Option<u64>, String> {
+    if let Some(recorded) = source.links.iter().map(|link| link.left_out).sum() {
+        return Ok(Some(recorded));
+    }
+    let mut known = 0;
+    for master in masters {
+        let foreign =
+            master.info()?.databases().into_iter().filter(|(number, _)| *number >= DATABASES.into());
+        known += foreign.map(|(_, keys)| keys).sum::<u64>();
+    }
+    Ok(Some(known).filter(|keys| *keys > 0))
 }
 
 fn has_moving_records(store: &Store<'_>) -> Result<bool, String> {

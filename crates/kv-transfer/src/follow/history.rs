@@ -48,7 +48,7 @@ impl History {
             return None;
         }
         // Moon's ID and offset describe its log, and not the stream that a replica gets.
-        if info.field("moon_version").is_some() {
+        if info.is_moon() {
             return None;
         }
         let id = info.field("master_replid")?.to_owned();

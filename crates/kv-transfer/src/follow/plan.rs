@@ -12,6 +12,7 @@ use kv_store::replication::FIELD_TTL_COMMAND;
 use serde::Serialize;
 
 use super::history::{History, SHORT_BACKLOG};
+use crate::load::counted;
 
 #[cfg(test)]
 mod tests;
@@ -37,6 +38,8 @@ pub struct Facts {
     /// The servers whose writers must wait: the masters, and the replicas of a Redis Cluster.
     pub paused: Vec<Pausable>,
     pub sentinels: Sentinels,
+    /// The keys that only the masters have. `None` if that is not recorded.
+    pub left_out: Option<u64>,
     /// `None` if the old servers stay paused.
     pub replica: Option<Replica>,
 }
@@ -181,6 +184,7 @@ pub fn decide(facts: &Facts) -> Plan {
     let Sentinels { found, skips_dead, .. } = &facts.sentinels;
     found.iter().for_each(|(address, state)| plan.add("sentinel", sentinel(address, state, *skips_dead)));
     plan.add("sentinels", subscribers(&facts.sentinels));
+    plan.add("keys", keys(facts));
     match &facts.replica {
         Some(old) => {
             plan.add("replica", replica(old));
@@ -308,6 +312,32 @@ fn subscribers(Sentinels { found, subscribers, refusal, skips_dead }: &Sentinels
                 ),
             }
         }
+    }
+}
+
+/// A replica loses the keys that only it has with its next full copy.
+fn keys(facts: &Facts) -> (Outcome, String) {
+    let lack = |count| counted(count, "that --skip-others has left out");
+    match (facts.left_out, &facts.replica) {
+        (Some(0), _) => (Outcome::Ok, "the copy has left out no key".to_owned()),
+        (Some(count), Some(Replica { address, .. })) => (
+            Outcome::Refused,
+            format!(
+                "only {address} has {}, and a replica loses its own keys. Move them away and begin a new copy \
+                 with --follow --force, {OR_PAUSE}",
+                lack(count)
+            ),
+        ),
+        (Some(count), None) => (
+            Outcome::Warning,
+            format!("only the source has {}. Keep its data, and do not make it a replica", lack(count)),
+        ),
+        (None, _) => (
+            Outcome::Warning,
+            "releases up to 0.5.0 do not record whether --skip-others has left keys out. Only --pause keeps such \
+             keys at the source"
+                .to_owned(),
+        ),
     }
 }
 

@@ -62,6 +62,8 @@ pub struct Policy {
     pub skips_others: bool,
     /// Whether it only reports what it would do.
     pub is_dry: bool,
+    /// Whether the source may change while it is read.
+    pub accepts_changes: bool,
     pub flags: LoadFlags,
 }
 
@@ -206,7 +208,8 @@ impl Loader<'_> {
         Ok(())
     }
 
-    fn partly(&self, problem: &str) -> String {
+    /// Adds to a problem of the second pass what the cluster has, and the next step.
+    pub(crate) fn partly(&self, problem: &str) -> String {
         let (problem, remedy) = match problem.contains(NO_ROOM) {
             true => (
                 NO_ROOM,

@@ -141,6 +141,16 @@ impl Preflight {
         self.capacity.time_ms
     }
 
+    /// The longest string that the cluster holds.
+    pub(crate) fn value_bytes(&self) -> usize {
+        self.capacity.value_bytes
+    }
+
+    /// Counts the keys so far that the cluster cannot hold.
+    pub(crate) fn refused_keys(&self) -> u64 {
+        self.loaded.left_out.values().sum()
+    }
+
     /// The least memory that the keys so far take in the fullest shard.
     pub(crate) fn least_memory_bytes(&self) -> u64 {
         self.shards.iter().map(|(_, counts)| counts.record_bytes).fold(self.counts.record_bytes, u64::max)
@@ -230,7 +240,12 @@ fn load_library(clerk: &Clerk, code: Bytes, keeps_existing: bool, loaded: &mut L
             loaded.warnings.push(format!("{library} is left out: the cluster has one of that name"));
             Ok(())
         }
-        result => result.map_err(|error| format!("no key is written, because {library} is refused: {error}")),
+        Err(error @ ClerkError::Invalid { .. }) => {
+            Err(format!("no key is written, because {library} is refused: {error}"))
+        }
+        result => {
+            result.map_err(|error| format!("no key is written, because loading {library} fails: {error}"))
+        }
     }
 }
 

@@ -17,7 +17,7 @@ use std::path::Path;
 use bytes::Bytes;
 use clap::Args;
 use kv_archive::bucket::BucketError;
-use kv_client::Clerk;
+use kv_client::{Clerk, ClerkError};
 use kv_process::runtime::date::unix_time;
 use kv_protocol::command::{Call, Error, Limits, Program, Reply};
 use kv_protocol::slots::{Slots, slot};
@@ -98,8 +98,13 @@ impl Job {
         let has_own_keys = || has_keys && !self.is_unfinished(clerk, sources);
         self.check_rest(clerk, &mut rest, has_own_keys, &mut preflight)?;
         let flags = self.flags.clone();
-        let policy =
-            Policy { replaces: self.force, skips_others: self.skip_others, is_dry: self.dry_run, flags };
+        let policy = Policy {
+            replaces: self.force,
+            skips_others: self.skip_others,
+            is_dry: self.dry_run,
+            accepts_changes: false,
+            flags,
+        };
         let mut loader = preflight.admit(clerk, policy)?;
         self.read(sources, "written", |source, record| match record {
             Record::Key { database, key, mut value, deadline } => {
@@ -121,8 +126,14 @@ impl Job {
         rest.settings.write(clerk, self.dry_run, &mut loaded);
         // The users come last: they may take rights from this client.
         if let Some(users) = rest.users.filter(|_| self.users && !self.dry_run) {
-            record::replace(|program| run_one(clerk, program), &users, unix_time())
-                .map_err(|error| format!("the keys are restored, but not the users: {error}"))?;
+            record::replace(|program| run_one(clerk, program), &users, unix_time()).map_err(|error| {
+                match error {
+                    Error::OutcomeUnknown { .. } => {
+                        format!("the keys are restored, and the users may be: {error}. Check ACL LIST")
+                    }
+                    _ => format!("the keys are restored, but not the users: {error}"),
+                }
+            })?;
         }
         if !self.flags.keep_existing && !self.dry_run {
             loaded.miss_different_keys(DIFFERENT_KEYS);
@@ -329,6 +340,9 @@ pub fn open_backup(path: &Path) -> Result<File, String> {
 /// Executes a program that reads or changes the users.
 pub fn run_one(clerk: &Clerk, program: Program) -> Result<Reply, Error> {
     let replies = clerk.replies(&[program]);
-    let mut replies = replies.map_err(|error| Error::Rejected { message: error.to_string() })?;
+    let mut replies = replies.map_err(|error| match error {
+        ClerkError::OutcomeUnknown { reason } => Error::OutcomeUnknown { reason },
+        error => Error::Rejected { message: error.to_string() },
+    })?;
     Ok(replies.pop().expect("each program has a reply"))
 }

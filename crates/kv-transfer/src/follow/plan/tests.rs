@@ -19,6 +19,7 @@ fn ready() -> Facts {
         moving_slots: Vec::new(),
         paused: vec![Pausable { address: address(), version, refusal: None }],
         sentinels: Sentinels { found, subscribers: 1, ..Sentinels::default() },
+        left_out: Some(0),
         replica: Some(Replica {
             address: address(),
             version,
@@ -51,7 +52,7 @@ fn old(facts: &mut Facts) -> &mut Replica {
 fn a_ready_source_passes_each_check() {
     let plan = decide(&ready());
     let names = Vec::from_iter(plan.checks.iter().map(|check| check.name));
-    assert_eq!(names, ["history", "pause", "sentinel", "sentinels", "replica", "node", "restart"]);
+    assert_eq!(names, ["history", "pause", "sentinel", "sentinels", "keys", "replica", "node", "restart"]);
     assert_eq!(plan.messages(Outcome::Ok).count(), names.len());
     assert_eq!(
         plan.checks[0].to_string(),
@@ -135,4 +136,13 @@ fn a_server_that_cannot_be_a_replica_is_refused_unless_it_stays_paused() {
         facts.paused[0].version = Some((6, 2));
         facts.replica = None;
     });
+}
+
+#[test]
+fn a_server_with_the_only_copy_of_a_key_does_not_become_a_replica() {
+    assert_check(Outcome::Refused, "with --pause", |facts| facts.left_out = Some(1));
+    assert_check(Outcome::Warning, "Only --pause keeps", |facts| facts.left_out = None);
+    let paused = decide(&Facts { left_out: Some(2), replica: None, ..ready() });
+    assert_eq!(paused.refusal(), None);
+    assert!(paused.messages(Outcome::Warning).any(|it| it.starts_with("only the source has 2 keys")));
 }
