@@ -19,6 +19,7 @@ from data import await_equal, random_writes
 from directories import confined, killed
 from every_write import every_write, lacks, released
 from jobs import Queue
+from rules import QUICK
 from servers import HOST, PORTS, TIMEOUT, Machine, Moon, Redis, Sentinel, kill, passes, wait
 
 SEED = int(os.environ.get("SEED", "1"))
@@ -405,6 +406,7 @@ def main(kvserver: str, *words: str) -> bool:
     cases += [(slow_replica, "valkey-9.1"), (planned_failover, "redis-8.8"), (older_data, "redis-7.0"), (way_back, "valkey-9.1")]
     cases += [(test, server) for test in (failover_command, moving_slot, failback_refusals) for server in servers]
     cases += [(killed, "redis-7.0"), (killed, "valkey-9.1"), (confined, "redis-7.0")]
+    cases += QUICK
     named = {f"{test.__name__} {server}": (test, str(servers[server])) for test, server in cases}
     chosen = [name for name in named if all(word in name for word in words)]
     results = [passes(name, named[name][0], os.path.abspath(kvserver), named[name][1]) for name in chosen]
