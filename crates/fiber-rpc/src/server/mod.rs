@@ -201,6 +201,7 @@ impl ServerBuilder {
         if let Some(describe) = builder.last_service {
             builder.add(describe(&Vec::from_iter(builder.services.values().cloned())));
         }
+        builder.services.values().for_each(|service| service.listens_on(local_addr));
         if let Some(metrics) = &builder.metrics {
             for service in builder.services.values() {
                 let methods = service.descriptor().map_or(&[][..], |descriptor| descriptor.methods);

@@ -102,6 +102,12 @@ pub trait Service: Send + Sync + 'static {
         false
     }
 
+    /// Called once, when the server of this service has bound `address`. A service that wraps
+    /// another one passes the call on.
+    fn listens_on(&self, address: SocketAddr) {
+        let _ = address;
+    }
+
     /// Executes one call. The result of a one-way call is dropped.
     ///
     /// The payload shares the connection's read buffer: copy the parts that are kept for long.

@@ -67,7 +67,9 @@ pub trait Host: Send + Sync + 'static {
     fn ask(&self, id: NodeId, address: &str, question: &Question, deadline: Instant)
     -> Result<Reply, String>;
 
-    /// Sends everything for node `id` to `address` from now on.
+    /// Reports to the transport that the process of node `id` is at `address`. The transport learns
+    /// addresses by itself, but cannot choose between two directories of a node, and a peer of
+    /// version 0.5 or earlier advertises none.
     fn reach(&self, id: NodeId, address: &str);
 
     /// Asks node `id` to transfer its leadership if it leads in `term` or an earlier one.

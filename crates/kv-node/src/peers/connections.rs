@@ -70,6 +70,9 @@ impl Peers {
 
     /// Gives Raft the addresses of the configuration file.
     pub fn connect(&self, config: &Config) {
+        if let Some(own) = config.member(self.id.0).and_then(|member| member.rpc.parse().ok()) {
+            self.transport.set_advertised_target(own);
+        }
         for peer in config.nodes.keys().copied().map(NodeId).filter(|peer| *peer != self.id) {
             if let Some(target) = config.member(peer.0).and_then(|member| target_at(&member.rpc)) {
                 self.transport.set_target(peer, target);

@@ -123,9 +123,7 @@ impl Host for NodeHost {
 
     fn reach(&self, id: NodeId, address: &str) {
         if let Some(target) = target_at(address) {
-            // A further address stays when the node is not in the list, or the list is an old one.
-            self.peers.transport().set_target(id, target.clone());
-            self.peers.transport().set_further_places(id, Some(target));
+            self.peers.transport().confirm_target(id, target);
         }
     }
 

@@ -107,6 +107,7 @@ mod stopped;
 mod storage;
 mod transfer;
 
+pub(crate) mod addresses;
 mod observer;
 mod origin;
 mod outbox;

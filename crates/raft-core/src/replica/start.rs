@@ -310,6 +310,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
         shared.newest_snapshot.lock(|newest| *newest = last);
 
         transport.identify(&identity, incarnation);
+        transport.advertise(id, None);
         let backlog = Backlog { reader: Arc::new(wal.reader()), marks: evicted.marks.clone() };
         let files = Arc::new(OnDisk { log: backlog.reader.clone(), snapshots: store.clone() });
         let parts = Parts {

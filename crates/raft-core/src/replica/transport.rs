@@ -1,8 +1,10 @@
 //! The connection between replicas, as the replica uses it.
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use fiber_rpc::Target;
 
 use crate::core::{Index, Member, Membership, Message, NodeId};
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
@@ -14,6 +16,10 @@ use super::traces::EntryTrace;
 
 /// Carries messages and snapshot chunks to other nodes. The receiving side passes them to
 /// `Replica::deliver` and `Replica::deliver_chunk`.
+///
+/// A transport must reach every node from which it receives: a leader may have joined by an entry
+/// that this node lacks. A transport that wraps another one passes on all methods, also those with
+/// a default.
 pub trait Transport: Send + Sync + 'static {
     /// Sends a message. Never blocks; the queue is bounded. The message may be lost, doubled or
     /// reordered on its way.
@@ -88,6 +94,19 @@ pub trait Transport: Send + Sync + 'static {
     /// more, when the cluster has got its number.
     fn identify(&self, identity: &Identity, incarnation: u64) {
         let _ = (identity, incarnation);
+    }
+
+    /// Sets what the transport advertises to its peers, so that they can answer. The replica calls
+    /// it at its start, and [`RaftService`](super::RaftService) with the address that its server
+    /// has bound. Never blocks.
+    fn advertise(&self, own: NodeId, listener: Option<SocketAddr>) {
+        let _ = (own, listener);
+    }
+
+    /// Called by [`RaftService`](super::RaftService) with the addresses that a node of this cluster
+    /// advertises. The node need not be a member yet. Never blocks.
+    fn learn_addresses(&self, id: NodeId, addresses: &[Target]) {
+        let _ = (id, addresses);
     }
 
     /// Called when the members have changed: these can be reached, at the addresses in the list.

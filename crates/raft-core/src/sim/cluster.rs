@@ -23,6 +23,7 @@ use crate::replica::{
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 
 use super::SimDisk;
+use super::addresses::Addresses;
 use super::faults::FaultOptions;
 use super::invariants::{Observation, Violation, World};
 use super::links::Links;
@@ -120,6 +121,8 @@ pub(super) struct State<M: SimMachine> {
     crasher: Option<Fiber>,
     /// Mean time from one loss of data to the next.
     pub(super) losses_every: Option<Duration>,
+    /// Mean time from one move of a node to the next.
+    pub(super) moves_every: Option<Duration>,
 }
 
 /// See the module's documentation. All methods are called on fibers of the simulation that belong
@@ -129,6 +132,7 @@ pub struct SimCluster<M: SimMachine> {
     pub(super) options: Options,
     ids: Vec<NodeId>,
     network: Arc<SimNetwork>,
+    pub(super) addresses: Arc<Addresses>,
     world: Arc<Mutex<World>>,
     oracle: Mutex<Oracle>,
     digests: Arc<Mutex<Digests>>,
@@ -174,10 +178,12 @@ impl<M: SimMachine> SimCluster<M> {
             crash_requests: Vec::new(),
             crasher: None,
             losses_every: None,
+            moves_every: None,
         };
         let cluster = Arc::new(SimCluster {
             seed,
             network: SimNetwork::new(seed, options.faults.clone()),
+            addresses: Arc::new(Addresses::new(&ids)),
             options,
             ids,
             world: Arc::new(Mutex::new(World::new())),
@@ -290,6 +296,7 @@ impl<M: SimMachine> SimCluster<M> {
             let rng = Rng::new(self.seed, &format!("life {} of {node}", slot.lives));
             (group, applied, rng, slot.lives, slot.loss)
         };
+        self.addresses.restart(node);
         let mut config = ReplicaConfig::new(node, self.ids.clone(), "node");
         (self.options.configure)(&mut config, &mut rng);
         config.core.seed = rng.draw();
@@ -299,7 +306,8 @@ impl<M: SimMachine> SimCluster<M> {
         let start = |origin: Origin| {
             let (digests, world) = (Arc::clone(&self.digests), Arc::clone(&self.world));
             let machine = Watched::new((self.make)(node), node.0, Arc::clone(&applied), digests, world);
-            let transport: Arc<dyn Transport> = Arc::new(End { network: Arc::clone(&self.network), node });
+            let (network, addresses) = (Arc::clone(&self.network), Arc::clone(&self.addresses));
+            let transport: Arc<dyn Transport> = Arc::new(End { network, addresses, node });
             let (config, disk) = (config.clone(), Arc::new(self.disk(node)));
             let replica = group.spawn(move || {
                 Replica::prepare_within(origin, config, machine, disk, Default::default(), log_memory)?
@@ -382,10 +390,12 @@ impl<M: SimMachine> SimCluster<M> {
         lock(&self.state).chaos = true;
         let faults = self.options.faults.clone();
         let losses_every = lock(&self.state).losses_every;
+        let moves_every = lock(&self.state).moves_every;
         let every = [
             (faults.crash_every, Self::crash_some as fn(&Arc<Self>)),
             (faults.partition_every, Self::partition_for_a_while),
             (faults.transfer_every, Self::transfer_leadership),
+            (moves_every, Self::move_node),
             (losses_every, Self::lose_data),
             (losses_every.map(|every| 2 * every), Self::fill_disk),
         ];

@@ -16,6 +16,7 @@
 //! they occur), [`machine`] (the replicated state), [`cluster`], [`swarm`], [`zones`], [`bare`],
 //! [`seeds`], [`rng`].
 
+mod addresses;
 pub mod bare;
 pub mod cluster;
 mod disk;
@@ -24,6 +25,7 @@ pub mod invariants;
 pub mod links;
 mod lost_data;
 pub mod machine;
+mod moves;
 pub mod network;
 pub mod oracle;
 pub mod rng;

@@ -22,6 +22,7 @@ use crate::core::{Index, Member, Message, NodeId, PROTOCOL};
 use crate::replica::{Dropped, ForwardError, Forwarded, ReadMessage, Transport, TransportError};
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 
+use super::addresses::Addresses;
 use super::faults::FaultOptions;
 use super::links::Links;
 use super::rng::Rng;
@@ -291,19 +292,28 @@ impl State {
     }
 }
 
-/// One node's end of the network: it also knows the round-trip times from there.
+/// One node's end of the network: it knows the round-trip times from there, and sends only to the
+/// addresses that the node knows.
 pub(super) struct End {
     pub(super) network: Arc<SimNetwork>,
+    pub(super) addresses: Arc<Addresses>,
     pub(super) node: NodeId,
+}
+
+impl End {
+    /// Returns the network if this node knows where `to` is.
+    fn towards(&self, to: NodeId) -> Option<&SimNetwork> {
+        self.addresses.knows(self.node, to).then_some(&*self.network)
+    }
 }
 
 impl Transport for End {
     fn send(&self, message: Message) -> Result<(), Dropped> {
-        self.network.send(message)
+        self.towards(message.to).ok_or(Dropped)?.send(message)
     }
 
     fn send_read(&self, message: ReadMessage) -> Result<(), Dropped> {
-        self.network.state().send(Parcel::Read(message))
+        self.towards(message.to).ok_or(Dropped)?.state().send(Parcel::Read(message))
     }
 
     fn round_trip(&self, to: NodeId) -> Option<Duration> {
@@ -311,11 +321,12 @@ impl Transport for End {
     }
 
     fn snapshot_chunk(&self, chunk: SnapshotChunk, deadline: Instant) -> Result<SnapshotAck, TransportError> {
-        self.network.snapshot_chunk(chunk, deadline)
+        let unknown = TransportError { to: chunk.to, reason: "its address is not known".to_owned() };
+        self.towards(chunk.to).ok_or(unknown)?.snapshot_chunk(chunk, deadline)
     }
 
     fn forward(&self, request: Forwarded, deadline: Instant) -> Result<Index, ForwardError> {
-        self.network.forward(request, deadline)
+        self.towards(request.to).ok_or(ForwardError::Unreachable)?.forward(request, deadline)
     }
 
     fn protocol(&self, from: NodeId, to: &Member, deadline: Instant) -> Result<u16, TransportError> {

@@ -27,6 +27,9 @@ const RECOVERY: Duration = Duration::from_secs(15);
 /// How long a client waits for an answer.
 const TIMEOUT: Duration = Duration::from_millis(800);
 
+/// The share of the runs with crashes in which nodes also move to new addresses.
+const MOVING_SHARE: f64 = 0.4;
+
 /// Clients at once.
 const CLIENTS: u64 = 4;
 
@@ -109,6 +112,10 @@ fn run_cluster(options: &Options, seed: u64, losses_every: Option<Duration>) -> 
 fn play(cluster: &Arc<SimCluster<ListMachine>>, lists: &Lists, losses_every: Option<Duration>) {
     if let Some(every) = losses_every {
         cluster.lose_data_every(every);
+    }
+    let has_moves = Rng::new(cluster.seed(), "moves").chance(MOVING_SHARE);
+    if let Some(every) = cluster.options.faults.crash_every.filter(|_| has_moves) {
+        cluster.move_nodes_every(2 * every);
     }
     cluster.start_all();
     let calm = Arc::new(AtomicBool::new(false));

@@ -31,9 +31,7 @@ fn a_member_that_does_not_reach_the_leader_serves_its_clients_through_another() 
         wait("silence", || {
             // An answer that was in flight may bring the right address back.
             for (from, to) in [(leader, cut_off), (cut_off, leader)] {
-                let transport = cluster.node(from).peers.transport();
-                transport.set_further_places(id(to), None);
-                transport.set_address(id(to), dead);
+                cluster.node(from).peers.transport().set_address(id(to), dead);
             }
             node.group.replica().status().leader.is_none().then_some(())
         });

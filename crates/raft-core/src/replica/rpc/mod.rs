@@ -1,7 +1,10 @@
-//! The transport between real nodes, on fiber-rpc: `transport` sends, `peer` has the connections to
-//! one node, and `service` receives.
+//! The transport between real nodes, on fiber-rpc: `transport` sends, `peers` has all nodes that
+//! it reaches, `peer` has the connections to one node, and `service` receives. `advertisement` is
+//! the form in which a node sends its addresses.
 
+mod advertisement;
 mod peer;
+mod peers;
 mod service;
 mod transport;
 

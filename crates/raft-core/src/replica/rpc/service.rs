@@ -1,5 +1,6 @@
 //! `RaftService` checks the frames of peers and passes them to the replica.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -7,13 +8,13 @@ use bytes::Bytes;
 use fiber_rpc::{CallContext, Code, Dispatch, Service, Status};
 use fiber_runtime::time;
 
-use crate::core::{Message, NodeId, PROTOCOL};
+use crate::core::{Body, HeartbeatResponse, Message, NodeId, PROTOCOL};
 use crate::replica::codec;
 use crate::replica::handle::Replica;
 use crate::replica::sender::{self, Sender};
 use crate::replica::state_machine::StateMachine;
 
-use super::{CHUNK, FORWARD, MESSAGES, READ, SERVICE, VERSION};
+use super::{CHUNK, FORWARD, MESSAGES, READ, SERVICE, VERSION, advertisement};
 
 /// Frames up to this size are copied out of the connection's read buffer: an entry stays in memory
 /// for a while, and a small one must not keep a whole buffer with it.
@@ -22,7 +23,8 @@ const COPIED_FRAME_BYTES: usize = 8 << 10;
 /// How long a leader works on a forwarded request that has no deadline.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Receives messages for a replica. Register it with the node's RPC server.
+/// Receives messages for a replica, and the addresses that peers advertise. Register it with the
+/// node's RPC server. Every caller that the server admits, and that names the cluster, is trusted.
 pub struct RaftService<S: StateMachine> {
     replica: Replica<S>,
     cluster: u64,
@@ -41,7 +43,8 @@ impl<S: StateMachine> RaftService<S> {
 
     /// Drops each message for which `filter` returns false. It gets the incarnation of the sender's
     /// data directory, or 0 if the sender names none, and must not block. A sender counts in the
-    /// majority of a read point only if its answer to a heartbeat would pass.
+    /// majority of a read point, and its address is learnt, only if its answer to a heartbeat would
+    /// pass.
     pub fn with_filter(
         self,
         filter: impl Fn(u64, &Message) -> bool + Send + Sync + 'static,
@@ -86,6 +89,18 @@ impl<S: StateMachine> RaftService<S> {
         }
         Ok(())
     }
+
+    /// Gives the transport the addresses that came with a probe of `from`, which is checked.
+    fn learn(&self, cx: &CallContext, from: NodeId, incarnation: u64) {
+        let Some(advertised) = cx.metadata().get(advertisement::METADATA) else { return };
+        let replica = &self.replica;
+        let body = Body::HeartbeatResponse(HeartbeatResponse { read_token: 0 });
+        let echo = Message { from, to: replica.id(), term: replica.standing().1, body };
+        if self.filter.as_ref().is_none_or(|filter| filter(incarnation, &echo)) {
+            let addresses = advertisement::decode(advertised, cx.peer());
+            replica.shared.stop_on_panic("transport", || replica.transport.learn_addresses(from, &addresses));
+        }
+    }
 }
 
 impl<S: StateMachine> Service for RaftService<S> {
@@ -96,6 +111,10 @@ impl<S: StateMachine> Service for RaftService<S> {
     fn dispatch(&self, method: &str) -> Dispatch {
         // Delivering messages never blocks; storing a chunk and proposing do.
         if matches!(method, MESSAGES | READ | VERSION) { Dispatch::Inline } else { Dispatch::Fiber }
+    }
+
+    fn listens_on(&self, address: SocketAddr) {
+        self.replica.transport.advertise(self.replica.id(), Some(address));
     }
 
     fn call(&self, cx: &CallContext, method: &str, payload: Bytes) -> Result<Bytes, Status> {
@@ -146,6 +165,7 @@ impl<S: StateMachine> Service for RaftService<S> {
                 let (from, to, _) =
                     codec::decode_protocol(self.cluster, payload).map_err(|error| self.refuse(cx, &error))?;
                 self.check(cx, from, to)?;
+                self.learn(cx, from, incarnation);
                 Ok(codec::encode_protocol(self.cluster, to, from, PROTOCOL))
             }
             _ => Err(Status::unknown_method(SERVICE, method)),

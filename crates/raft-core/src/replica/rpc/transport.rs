@@ -5,78 +5,62 @@
 //! is dropped and the core is notified: it falls back to probing. Chunks of snapshots and
 //! forwarded requests are calls with a deadline. Chunks for another zone are compressed.
 //!
-//! Peers are added and removed with the members ([`Transport::add_peers`]). An address in the list
-//! of members has precedence over that of the configuration, because it is newer. It may have a
-//! host name, which the channel looks up.
+//! Peers are added and removed with the members ([`Transport::add_peers`]), and when they advertise
+//! their addresses. `addresses` has the order in which the addresses of a peer are tried. Each may
+//! have a host name, which the channel looks up.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_rpc::{CallOptions, Caller, Channel, ChannelConfig, Compression, Login, Request, Target};
 use fiber_runtime::sync::Spin;
-use fiber_runtime::{Handle, time};
+use fiber_runtime::time;
 
 use crate::core::{Body, Index, Member, Membership, Message, NodeId};
+use crate::replica::addresses::Connections;
 use crate::replica::codec;
 use crate::replica::handle::entry_bytes;
 use crate::replica::leader::ForwardError;
 use crate::replica::reads::ReadMessage;
-use crate::replica::sender::{self, Sender};
+use crate::replica::sender::Sender;
 use crate::replica::traces::{self, EntryTrace};
 use crate::replica::transport::{Dropped, Forwarded, Transport, TransportError};
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 use crate::wal::Identity;
 
-use super::peer::{self, Peer, Peers};
+use super::peer::{self, Borrowed, Peer};
+use super::peers::Peers;
 use super::{CHUNK, FORWARD, MESSAGES, READ, SERVICE};
 
 /// Most bytes of entries in a frame, whatever the channel would take.
 const MAX_FRAME_BYTES: usize = 4 << 20;
 
-/// While a peer is connected, its name is looked up at this interval: another node may have got the
-/// address.
-const NAME_REFRESH: Duration = Duration::from_secs(10);
+/// Of each 1024 sends to nodes without an address, the one with this number is logged. A few are
+/// normal: the first messages of a new leader may overtake its address.
+const LOGGED_SEND: u64 = 100;
 
 /// Sends to peers by their address or host name. It keeps two connections to each, so that
 /// heartbeats and votes never wait behind entries, and measures the round-trip time twice a second.
+///
+/// With each measurement it advertises where this node listens. So a peer can answer although this
+/// node has joined or moved while the peer was down. The peer tries that address after those of its
+/// list of members and of its configuration.
 pub struct RpcTransport {
     cluster: u64,
-    config: ChannelConfig,
-    runtime: Handle,
-    login: Option<Arc<dyn Login>>,
-    peers: Peers,
-    /// Where each peer is. `peers` changes under this lock only.
-    places: Spin<BTreeMap<NodeId, Places>>,
+    peers: Arc<Peers>,
+    borrowed: Borrowed,
+    /// The number of sends to nodes without an address.
+    unaddressed: AtomicU64,
     /// The zones of the members that have one.
     zones: Spin<BTreeMap<NodeId, String>>,
     /// Most bytes of entries in a frame; one message may exceed it.
     frame_bytes: usize,
-    /// Sent with each frame, see [`sender`].
-    sender: OnceLock<Bytes>,
-    /// Replaces `sender` when the cluster has got its number.
-    numbered: OnceLock<Bytes>,
     /// Metadata of the application, sent with each frame as well.
     metadata: OnceLock<(&'static str, Bytes)>,
-}
-
-/// The places of a peer, in the order in which they are tried.
-#[derive(Default)]
-struct Places {
-    /// From the list of members, or from the configuration before there is one.
-    recorded: Option<Target>,
-    /// See [`RpcTransport::set_further_places`].
-    further: Option<Target>,
-}
-
-impl Places {
-    fn target(&self) -> Option<Target> {
-        let all = self.recorded.iter().chain(&self.further).cloned().reduce(|first, next| first.or(&next));
-        all.map(|target| target.refresh_every(NAME_REFRESH))
-    }
 }
 
 impl RpcTransport {
@@ -98,22 +82,18 @@ impl RpcTransport {
         let frame_bytes = (config.frame.max_payload / 2).min(MAX_FRAME_BYTES);
         let transport = RpcTransport {
             cluster,
-            config: config.clone(),
-            runtime: Handle::try_current().expect("RpcTransport::new is called in a fiber of a runtime"),
-            login,
-            peers: Peers::default(),
-            places: Spin::new(BTreeMap::new()),
+            peers: Peers::new(cluster, config, login),
+            borrowed: Borrowed::default(),
+            unaddressed: AtomicU64::new(0),
             zones: Spin::new(BTreeMap::new()),
             frame_bytes,
-            sender: OnceLock::new(),
-            numbered: OnceLock::new(),
             metadata: OnceLock::new(),
         };
         peers.iter().for_each(|(&id, &address)| transport.set_address(id, address));
         transport
     }
 
-    /// Sets the address of a peer, until a list of members has another one.
+    /// Sets the address of a peer. If a later list of members has another one, that is tried first.
     pub fn set_address(&self, id: NodeId, address: SocketAddr) {
         self.set_target(id, address.into());
     }
@@ -121,44 +101,45 @@ impl RpcTransport {
     /// As [`RpcTransport::set_address`], for a peer with a host name. The name is looked up at each
     /// reconnect, and every 10 seconds while the peer is connected.
     pub fn set_target(&self, id: NodeId, target: Target) {
-        self.change_places(id, |places| places.recorded = Some(target));
+        self.peers.change(id, |book| {
+            book.configure(id, target);
+            Connections::Stay
+        });
     }
 
     /// Sets the places at which a node is tried when its recorded address does not answer. They
     /// replace those of an earlier call; `None` removes them. The node need not be a member, and
     /// keeps these places and its channel when the list of members changes.
     pub fn set_further_places(&self, id: NodeId, further: Option<Target>) {
-        self.change_places(id, |places| places.further = further);
-    }
-
-    /// Changes the places of a node, and opens, redirects or closes its channels to match.
-    fn change_places(&self, id: NodeId, change: impl FnOnce(&mut Places)) {
-        // Under the lock, so that two changes leave one peer with the later places. Nothing here
-        // suspends the fiber.
-        let (added, removed) = self.places.lock(|all| {
-            let places = all.entry(id).or_default();
-            change(places);
-            match (places.target(), self.peers.get(id)) {
-                (Some(target), Some(peer)) => {
-                    peer.set_target(target);
-                    (None, None)
-                }
-                (Some(target), None) => {
-                    self.peers.push(Peer::new(id, || self.new_channel(target.clone())));
-                    (self.peers.get(id), None)
-                }
-                (None, peer) => {
-                    all.remove(&id);
-                    (None, peer.inspect(|peer| peer.is_gone.store(true, Ordering::Release)))
-                }
-            }
+        self.peers.change(id, |book| {
+            book.set_further(id, further);
+            Connections::Stay
         });
-        added.inspect(|peer| peer.start(&self.runtime, self.cluster));
-        removed.inspect(|peer| peer.close());
     }
 
-    fn new_channel(&self, target: Target) -> Channel {
-        Channel::to_on(self.runtime.clone(), target, self.config.clone()).with_login(self.login.clone())
+    /// Sets the address that this node advertises to its peers. Without this call, it advertises
+    /// the address that the server of its [`RaftService`](super::RaftService) has bound, and its
+    /// address in the list of members. Use it if neither is right, as for a node behind NAT that
+    /// has moved.
+    pub fn set_advertised_target(&self, target: Target) {
+        self.peers.change_own(|own| own.advertised = Some(target));
+    }
+
+    /// Moves the connections of a node to `target`, at which the application has found it, even if
+    /// a process answers with its ID elsewhere. The node need not be a member: then the address
+    /// expires, as one that the node has advertised does.
+    pub fn confirm_target(&self, id: NodeId, target: Target) {
+        let now = time::now();
+        self.peers.change(id, |book| book.confirm(id, target, now));
+    }
+
+    /// Returns the peer that a message is sent to.
+    fn receiver(&self, to: NodeId) -> Result<Arc<Peer>, Dropped> {
+        let peer = self.peers.get(to);
+        if peer.is_none() && self.unaddressed.fetch_add(1, Ordering::Relaxed) % 1024 == LOGGED_SEND {
+            tracing::warn!(%to, "dropped raft messages for a node whose address is not known");
+        }
+        peer.ok_or(Dropped)
     }
 
     /// LZ4 if both nodes have a zone, and not the same. Otherwise the channel decides.
@@ -175,11 +156,7 @@ impl RpcTransport {
 
     /// Makes a call to the service of a peer.
     fn request(&self, method: &'static str, frame: Bytes, deadline: Instant) -> Request {
-        let options = CallOptions::new(deadline);
-        let options = match self.numbered.get().or_else(|| self.sender.get()) {
-            Some(sender) => options.metadata(sender::METADATA, sender.clone()),
-            None => options,
-        };
+        let options = self.peers.call_options(deadline);
         let options = match self.metadata.get() {
             Some((name, value)) => options.metadata(*name, value.clone()),
             None => options,
@@ -212,12 +189,13 @@ impl RpcTransport {
 
     /// The channel that carries entries and snapshots to a peer.
     pub fn channel(&self, id: NodeId) -> Option<&Channel> {
-        self.peers.get(id).map(|peer| &peer.data)
+        let peer = self.borrowed.get(id).or_else(|| Some(self.borrowed.insert(&self.peers.get(id)?)))?;
+        Some(&peer.data)
     }
 
     /// Closes all channels.
     pub fn close(&self) {
-        self.peers.present().for_each(Peer::close);
+        self.peers.close();
     }
 }
 
@@ -231,7 +209,7 @@ impl Transport for RpcTransport {
     }
 
     fn send_traced(&self, to: NodeId, messages: Vec<Message>, traces: &[EntryTrace]) -> Result<(), Dropped> {
-        let peer = self.peers.get(to).ok_or(Dropped)?;
+        let peer = self.receiver(to)?;
         if messages.iter().all(is_append) {
             return self.send_frames(&peer.data, &messages, traces);
         }
@@ -240,7 +218,7 @@ impl Transport for RpcTransport {
     }
 
     fn send_read(&self, message: ReadMessage) -> Result<(), Dropped> {
-        let peer = self.peers.get(message.to).ok_or(Dropped)?;
+        let peer = self.receiver(message.to)?;
         if message.is_question() && !peer.may_know_read_points() {
             return Err(Dropped);
         }
@@ -255,10 +233,10 @@ impl Transport for RpcTransport {
     fn snapshot_chunk(&self, chunk: SnapshotChunk, deadline: Instant) -> Result<SnapshotAck, TransportError> {
         let to = chunk.to;
         let failed = |reason: String| TransportError { to, reason };
-        let channel = self.channel(to).ok_or_else(|| failed("its address is not known".to_owned()))?;
+        let peer = self.peers.get(to).ok_or_else(|| failed("its address is not known".to_owned()))?;
         let mut request = self.request(CHUNK, codec::encode_chunk(self.cluster, &chunk), deadline);
         request.options.compression = self.compression(chunk.from, to);
-        let answer = channel.unary(request).map_err(|error| failed(error.to_string()))?;
+        let answer = peer.data.unary(request).map_err(|error| failed(error.to_string()))?;
         codec::decode_ack(self.cluster, answer.payload).map_err(|error| failed(error.to_string()))
     }
 
@@ -266,18 +244,35 @@ impl Transport for RpcTransport {
         if request.commands.len() > codec::MAX_FORWARDED_COMMANDS {
             return Err(ForwardError::Overloaded);
         }
-        let channel = self.channel(request.to).ok_or(ForwardError::Unreachable)?;
+        let peer = self.peers.get(request.to).ok_or(ForwardError::Unreachable)?;
         let frame = codec::encode_forwarded(self.cluster, &request);
-        let answer = channel.unary(self.request(FORWARD, frame, deadline));
+        let answer = peer.data.unary(self.request(FORWARD, frame, deadline));
         let answer = answer.map_err(|error| ForwardError::from(&error))?;
         codec::decode_result(self.cluster, answer.payload)
             .unwrap_or_else(|error| Err(ForwardError::OutcomeUnknown(error.to_string())))
     }
 
     fn identify(&self, identity: &Identity, incarnation: u64) {
-        let sender = Sender::new(identity, identity.members.cluster(), incarnation).encode();
-        // A transport belongs to one replica, whose cluster gets one number.
-        let _ = self.sender.set(sender).or_else(|sender| self.numbered.set(sender));
+        self.peers.set_sender(Sender::new(identity, identity.members.cluster(), incarnation).encode());
+    }
+
+    fn advertise(&self, id: NodeId, listener: Option<SocketAddr>) {
+        self.peers.change_own(|own| {
+            own.id = Some(id);
+            own.listener = listener.or(own.listener);
+        });
+    }
+
+    fn learn_addresses(&self, id: NodeId, addresses: &[Target]) {
+        let now = time::now();
+        let mut is_new = false;
+        self.peers.change(id, |book| {
+            is_new = book.learn(id, addresses, now);
+            Connections::Stay
+        });
+        if is_new {
+            tracing::info!(peer = %id, ?addresses, "learnt where a node listens");
+        }
     }
 
     fn add_peers(&self, members: &Membership) {
@@ -285,29 +280,26 @@ impl Transport for RpcTransport {
         let next = zoned.map(|member| (member.id, member.zone.clone())).collect();
         drop(self.zones.lock(|zones| std::mem::replace(zones, next)));
         for member in members.members() {
-            if let Some(target) = recorded(member) {
-                self.set_target(member.id, target);
-            }
+            let target = recorded(member);
+            self.peers.change(member.id, |book| book.record(member, target));
         }
     }
 
     fn keep_peers(&self, members: &Membership) {
-        for peer in self.peers.present().filter(|peer| members.get(peer.id).is_none()) {
-            self.change_places(peer.id, |places| places.recorded = None);
-        }
+        self.peers.keep(members);
     }
 
     fn protocol(&self, from: NodeId, to: &Member, deadline: Instant) -> Result<u16, TransportError> {
         let failed = |reason: String| TransportError { to: to.id, reason };
         let ask = |channel: &Channel| {
-            peer::ask_protocol(channel, self.cluster, from, to.id, deadline)
+            peer::ask_protocol(channel, self.cluster, from, to.id, CallOptions::new(deadline))
                 .map_err(|error| failed(error.to_string()))
         };
-        match (recorded(to), self.channel(to.id)) {
-            (None, Some(channel)) => ask(channel),
-            (Some(target), Some(channel)) if channel.target().contains(&target) => ask(channel),
+        match (recorded(to), self.peers.get(to.id)) {
+            (None, Some(peer)) => ask(&peer.data),
+            (Some(target), Some(peer)) if peer.data.target().contains(&target) => ask(&peer.data),
             (Some(target), _) => {
-                let channel = self.new_channel(target);
+                let channel = self.peers.new_channel(target);
                 let answer = ask(&channel);
                 channel.close();
                 answer

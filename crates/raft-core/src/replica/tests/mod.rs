@@ -1,6 +1,7 @@
 //! Tests of the replica's fibers: three nodes in a simulation, on simulated disks, with a network
 //! in memory.
 
+mod addresses;
 mod appender;
 mod cluster;
 mod disk_use;
