@@ -77,9 +77,6 @@ pub trait Host: Send + Sync + 'static {
 
     /// Asks the leader to record the directory of this node. A leader of version 0.2 needs that.
     fn ask_to_replace(&self, leader: NodeId, deadline: Instant);
-
-    /// Called when the cluster has got its number, if it had none at the start.
-    fn numbered(&self);
 }
 
 /// Why a node takes no part in its cluster.
@@ -106,7 +103,6 @@ pub struct Agent<H: Host> {
     /// The term, the leader and the members at the last round.
     seen: Option<(Term, Option<NodeId>, Arc<Membership>)>,
     is_settled: bool,
-    is_numbered: bool,
     /// The peers whose conf files named no other node when they last answered.
     lone: BTreeSet<NodeId>,
     /// The contents of the file `peers`.
@@ -126,7 +122,6 @@ impl<H: Host> Agent<H> {
         let said = Default::default();
         let answers = Vec::new();
         let is_settled = false;
-        let is_numbered = false;
         let mut agent = Agent {
             host,
             began: now,
@@ -135,7 +130,6 @@ impl<H: Host> Agent<H> {
             answers,
             seen: None,
             is_settled,
-            is_numbered,
             lone: BTreeSet::new(),
             peers: Vec::new(),
             said,
@@ -520,11 +514,7 @@ impl<H: Host> Agent<H> {
     fn serve(&mut self, Service { votes, note, upkeep, is_settled }: Service) {
         self.show(votes, true, note);
         let Some(replica) = self.roster().replica.get().cloned() else { return };
-        if !self.is_numbered && replica.cluster() != 0 {
-            self.is_numbered = true;
-            self.host.numbered();
-        }
-        self.is_settled = is_settled && self.is_numbered && replica.caught_up();
+        self.is_settled = is_settled && replica.cluster() != 0 && replica.caught_up();
         if replica.caught_up() {
             self.compare_conf(&replica.members());
         }

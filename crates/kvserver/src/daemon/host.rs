@@ -146,14 +146,6 @@ impl Host for NodeHost {
             let _ = KvPeerClient::new(channel.clone()).replace(&request, deadline);
         }
     }
-
-    fn numbered(&self) {
-        if let Some(replica) = self.group.replica.get() {
-            let mut identity = replica.identity().clone();
-            identity.members.set_cluster(replica.cluster());
-            self.peers.transport().identify(&identity, replica.incarnation());
-        }
-    }
 }
 
 /// What the conf file and the command line say about the place of node `id`.

@@ -14,6 +14,7 @@ use crate::core::{
     ChangeRefused, Core, EntryId, Index, Member, Membership, MembershipError, NodeId, Role, Standing, Term,
     TransferRefused,
 };
+use crate::wal::Identity;
 
 use super::preference::Preference;
 use super::promoter::Promoter;
@@ -118,12 +119,19 @@ pub(super) struct MembershipDriver {
     published: Option<(Index, Option<Term>)>,
     /// When connections to removed members are closed.
     drops_removed_at: Option<Instant>,
+    /// The identity and the incarnation of the directory, until the cluster has a number.
+    unnumbered: Option<(Identity, u64)>,
 }
 
 impl MembershipDriver {
     /// Makes the state for node `id`. A learner has caught up if the entries that it lacks take
     /// less than an election timeout and two round trips.
-    pub(super) fn new(id: NodeId, election_timeout: Duration) -> MembershipDriver {
+    pub(super) fn new(
+        id: NodeId,
+        election_timeout: Duration,
+        identity: &Identity,
+        incarnation: u64,
+    ) -> MembershipDriver {
         MembershipDriver {
             id,
             changes: Vec::new(),
@@ -132,6 +140,7 @@ impl MembershipDriver {
             preference: Preference::new(id, election_timeout),
             published: None,
             drops_removed_at: None,
+            unnumbered: (identity.members.cluster() == 0).then(|| (identity.clone(), incarnation)),
         }
     }
 
@@ -212,6 +221,10 @@ impl MembershipDriver {
         }
         if self.drops_removed_at.take_if(|end| now >= *end).is_some() {
             transport.keep_peers(core.membership());
+        }
+        if let Some((mut identity, incarnation)) = self.unnumbered.take_if(|_| shared.cluster() != 0) {
+            identity.members.set_cluster(shared.cluster());
+            transport.identify(&identity, incarnation);
         }
     }
 }

@@ -329,6 +329,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             log_memory,
             unapplied_memory,
             identity: identity.clone(),
+            incarnation,
             stall_timeout,
             asks_for_lease,
             is_guarded,

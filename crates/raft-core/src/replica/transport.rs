@@ -90,8 +90,8 @@ pub trait Transport: Send + Sync + 'static {
     }
 
     /// Sets the sender of the messages, before the first one is sent. A transport between processes
-    /// should send it along, so that nodes of other clusters are refused. It may be called once
-    /// more, when the cluster has got its number.
+    /// should send it along, so that nodes of other clusters are refused. The replica calls it once
+    /// more when the cluster has got its number.
     fn identify(&self, identity: &Identity, incarnation: u64) {
         let _ = (identity, incarnation);
     }

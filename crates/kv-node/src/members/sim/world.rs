@@ -308,9 +308,6 @@ impl Host for Process {
 
     /// No leader of version 0.2 is simulated.
     fn ask_to_replace(&self, _: NodeId, _: Instant) {}
-
-    /// Each frame has the present number.
-    fn numbered(&self) {}
 }
 
 impl Transport for Wire {

@@ -73,6 +73,7 @@ pub(super) struct Parts<O, D: Disk> {
     /// See [`Core::limit_unapplied_memory`].
     pub(super) unapplied_memory: u64,
     pub(super) identity: Arc<Identity>,
+    pub(super) incarnation: u64,
     pub(super) stall_timeout: Duration,
     /// Whether this node asks for a lease when it leads.
     pub(super) asks_for_lease: bool,
@@ -145,7 +146,12 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         core.watch_apply(watchdog.timeout_ticks);
         let mut owner = Owner {
             watchdog,
-            membership_driver: MembershipDriver::new(parts.config.core.id, election_timeout),
+            membership_driver: MembershipDriver::new(
+                parts.config.core.id,
+                election_timeout,
+                &parts.identity,
+                parts.incarnation,
+            ),
             points: Points::new(&parts.config, parts.shared.clone(), parts.transport.clone(), time::now()),
             requests: Requests::new(parts.shared.clone(), parts.config.max_merged_bytes),
             snapshots: Snapshots::new(

@@ -29,6 +29,8 @@ struct Setup {
     peers: BTreeMap<NodeId, SocketAddr>,
     cluster: u64,
     name: &'static str,
+    /// The number of the cluster, if the log begins with one.
+    number: u64,
     /// Whether it listens on all interfaces.
     is_unspecified: bool,
 }
@@ -69,6 +71,7 @@ impl Setup {
                 ..FOUNDERS => Membership::of_voters(&founders),
                 _ => Membership::default(),
             });
+            origin.members.set_cluster(self.number);
             self.name.clone_into(&mut origin.cluster);
             let mut config = ReplicaConfig::new(id, vec![id], "/data");
             config.tick = Duration::from_millis(40);
@@ -107,7 +110,10 @@ impl World {
     fn set_up(&mut self, id: u64) {
         let (host, disk) = (Host::new("node"), SimDisk::new(id));
         let peers = BTreeMap::new();
-        self.setups.insert(id, Setup { id, host, disk, peers, cluster: 7, name: "a", is_unspecified: false });
+        self.setups.insert(
+            id,
+            Setup { id, host, disk, peers, cluster: 7, name: "a", number: 0, is_unspecified: false },
+        );
     }
 
     fn setup(&mut self, id: u64) -> &mut Setup {
@@ -318,6 +324,21 @@ fn a_stranger_does_not_get_the_traffic_of_a_member_that_is_down() {
         let _strangers = strangers.map(|setup| world.run(setup));
         time::sleep(SETTLING);
         assert_eq!(world.target(0, 2), Some(home));
+    });
+}
+
+#[test]
+fn a_cluster_that_gets_its_number_later_is_refused_by_another_one_without_a_restart() {
+    in_world(|mut world| {
+        world.change(|members| members.set_cluster(5));
+        world.assert_all_serve();
+        world.crash(2);
+        let setup =
+            Setup { number: 6, disk: SimDisk::new(9), peers: BTreeMap::new(), ..world.setup(2).clone() };
+        let stranger = world.run(setup);
+        time::sleep(SETTLING);
+        assert_eq!(stranger.replica.status().leader, None);
+        assert!(stranger.transport.channel(NodeId(0)).is_none());
     });
 }
 
