@@ -27,7 +27,7 @@ const PROTOCOL: &[u8] = b"fiber-rpc/1";
 /// Sessions with servers that a client caches, to shorten the next handshake.
 const REMEMBERED_SESSIONS: usize = 256;
 
-fn provider() -> Arc<CryptoProvider> {
+pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
@@ -219,7 +219,7 @@ impl ClientTlsBuilder {
             let mut config = client_config(roots, identity.as_ref())?;
             config.alpn_protocols.clone_from(&protocols);
             let assessment = match &identity {
-                Some(identity) => assess(identity, self.trial.as_ref(), reader)?,
+                Some(identity) => assess(identity, self.trial.as_ref(), &self.roots, &[], reader)?,
                 None => Assessment::default(),
             };
             Ok((config, assessment))
@@ -407,7 +407,8 @@ impl ServerTlsBuilder {
             let mut config =
                 server_config(&identity, client_auth, &client_roots, self.is_tls13_only, reader)?;
             config.alpn_protocols.clone_from(&protocols);
-            Ok((config, assess(&identity, self.trial.as_ref(), reader)?))
+            let checked = if client_auth == ClientAuth::None { &[][..] } else { &client_roots };
+            Ok((config, assess(&identity, self.trial.as_ref(), &client_roots, checked, reader)?))
         };
         let reloading = Reloading::new("the TLS configuration of a server", interval, Box::new(recipe))?;
         Ok(ServerTls { reloading: Arc::new(reloading) })

@@ -7,7 +7,9 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
-use rustls::pki_types::CertificateDer;
+use rustls::client::verify_server_name;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::ParsedCertificate;
 
 /// A name that a certificate contains: an entry of its subject alternative names (RFC 5280,
 /// 4.2.1.6).
@@ -60,6 +62,13 @@ impl PeerIdentity {
     pub fn names(&self) -> &[PeerName] {
         &self.names
     }
+
+    /// Whether a client that connects to `host`, a name or an IP address, finds it in the
+    /// certificate.
+    pub fn is_valid_for(&self, host: &str) -> bool {
+        let parsed = ParsedCertificate::try_from(&self.chain[0]).ok().zip(ServerName::try_from(host).ok());
+        parsed.is_some_and(|(certificate, name)| verify_server_name(&certificate, &name).is_ok())
+    }
 }
 
 impl fmt::Debug for PeerIdentity {
@@ -71,7 +80,8 @@ impl fmt::Debug for PeerIdentity {
     }
 }
 
-const SEQUENCE: u8 = 0x30;
+pub(super) const BIT_STRING: u8 = 0x03;
+pub(super) const SEQUENCE: u8 = 0x30;
 const SET: u8 = 0x31;
 const OBJECT_IDENTIFIER: u8 = 0x06;
 const BOOLEAN: u8 = 0x01;
@@ -87,11 +97,11 @@ const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 0x11];
 
 /// The elements of DER that are left to read.
 #[derive(Clone, Copy)]
-struct Der<'a>(&'a [u8]);
+pub(super) struct Der<'a>(pub(super) &'a [u8]);
 
 impl<'a> Der<'a> {
     /// The next element's tag and content. `None` at the end, and where the bytes are not DER.
-    fn next(&mut self) -> Option<(u8, &'a [u8])> {
+    pub(super) fn next(&mut self) -> Option<(u8, &'a [u8])> {
         let (&tag, rest) = self.0.split_first()?;
         let (&first, rest) = rest.split_first()?;
         let (length, rest) = if first < 0x80 {
@@ -108,22 +118,29 @@ impl<'a> Der<'a> {
     }
 
     /// The content of the next element, which must have this tag.
-    fn expect(&mut self, tag: u8) -> Option<&'a [u8]> {
+    pub(super) fn expect(&mut self, tag: u8) -> Option<&'a [u8]> {
         self.next().filter(|(found, _)| *found == tag).map(|(_, content)| content)
     }
 }
 
-/// The elements of a certificate's body, from its validity on.
-fn from_validity(certificate: &[u8]) -> Option<Der<'_>> {
+/// The elements of a certificate's body, from its issuer on.
+pub(super) fn from_issuer(certificate: &[u8]) -> Option<Der<'_>> {
     let mut body = Der(Der(Der(certificate).expect(SEQUENCE)?).expect(SEQUENCE)?);
     let mut versioned = body;
     if versioned.expect(VERSION).is_some() {
         body = versioned;
     }
-    // Serial number, signature algorithm, issuer.
-    for _ in 0..3 {
+    // Serial number, signature algorithm.
+    for _ in 0..2 {
         body.next()?;
     }
+    Some(body)
+}
+
+/// The elements of a certificate's body, from its validity on.
+fn from_validity(certificate: &[u8]) -> Option<Der<'_>> {
+    let mut body = from_issuer(certificate)?;
+    body.next()?;
     Some(body)
 }
 
@@ -168,7 +185,7 @@ fn names_of(certificate: &[u8]) -> Option<(Option<String>, Vec<PeerName>)> {
     Some((common_name, names))
 }
 
-fn common_name(mut subject: Der<'_>) -> Option<String> {
+pub(super) fn common_name(mut subject: Der<'_>) -> Option<String> {
     while let Some(set) = subject.expect(SET) {
         let mut set = Der(set);
         while let Some(attribute) = set.expect(SEQUENCE) {

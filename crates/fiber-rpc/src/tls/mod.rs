@@ -94,6 +94,8 @@ mod config;
 #[cfg(feature = "tls")]
 mod error;
 #[cfg(feature = "tls")]
+mod expiry;
+#[cfg(feature = "tls")]
 mod explain;
 #[cfg(feature = "tls")]
 mod identity;
@@ -112,6 +114,8 @@ pub use self::absent::{ClientTls, PeerIdentity, ServerTls};
 pub use self::config::{ClientAuth, ClientTls, ClientTlsBuilder, ServerTls, ServerTlsBuilder};
 #[cfg(feature = "tls")]
 pub use self::error::TlsError;
+#[cfg(feature = "tls")]
+pub use self::expiry::Expiry;
 #[cfg(feature = "tls")]
 pub use self::identity::{PeerIdentity, PeerName};
 #[cfg(feature = "tls")]

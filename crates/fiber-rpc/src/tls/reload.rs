@@ -13,9 +13,9 @@ use fiber_runtime::sync::channel::RecvTimeoutError;
 use fiber_runtime::sync::{Mutex, Spin, oneshot};
 use fiber_runtime::{FiberBuilder, Handle, time};
 
-use super::TlsError;
 use super::source::Reader;
 use super::trial::Assessment;
+use super::{Expiry, PeerIdentity, TlsError};
 
 /// How long a file must be unchanged before it is reloaded automatically: a file that is being
 /// written may end between two certificates, and then looks complete.
@@ -37,6 +37,19 @@ pub struct ReloadStatus {
     pub flaw: Option<TlsError>,
     /// When the first certificate of the own chain that is in use expires; `None` without one.
     pub expires: Option<SystemTime>,
+    /// The first expiry that matters: on the path from the own certificate to its root in the CA
+    /// files, or for a server that of the last CA certificate for its clients. Certificates that
+    /// are on no such path do not count.
+    pub first_expiry: Option<Expiry>,
+    /// The own certificate that is in use, as peers see it.
+    pub identity: Option<PeerIdentity>,
+}
+
+impl ReloadStatus {
+    fn new(generation: u64, assessment: Assessment) -> ReloadStatus {
+        let Assessment { expires, first_expiry, identity, flaw } = assessment;
+        ReloadStatus { generation, error: None, flaw, expires, first_expiry, identity }
+    }
 }
 
 struct Loaded<C> {
@@ -73,9 +86,9 @@ impl<C: Send + Sync + 'static> Reloading<C> {
         recipe: Recipe<C>,
     ) -> Result<Reloading<C>, TlsError> {
         let mut reader = Reader::default();
-        let (config, Assessment { expires, flaw }) = recipe(&mut reader)?;
+        let (config, assessment) = recipe(&mut reader)?;
         let digest = reader.digest();
-        let status = ReloadStatus { generation: 1, error: None, flaw, expires };
+        let status = ReloadStatus::new(1, assessment);
         let loaded = Spin::new(Loaded { config: Arc::new(config), digest, seen: digest, status });
         let files = Arc::new(Files { what, recipe, loaded, reloading: Mutex::new(()) });
         let reloading = Reloading { files, interval, watcher: Spin::new(None) };
@@ -154,7 +167,7 @@ impl<C> Files<C> {
         let digest = reader.digest();
         let (is_same, status) = self.loaded.lock(|loaded| (loaded.digest == digest, loaded.status.clone()));
         let is_sound = status.flaw.is_none();
-        let (config, Assessment { expires, flaw }) = match outcome {
+        let (config, assessment) = match outcome {
             Ok((_, Assessment { flaw: Some(error), .. })) if is_sound && !is_same => {
                 return self.refuse(digest, error);
             }
@@ -162,11 +175,10 @@ impl<C> Files<C> {
             Ok(made) => made,
         };
         // Unchanged files get a flaw when their certificate expires.
-        if let Some(flaw) = flaw.as_ref().filter(|_| is_sound || !is_same) {
+        if let Some(flaw) = assessment.flaw.as_ref().filter(|_| is_sound || !is_same) {
             tracing::warn!(%flaw, "{} has a certificate that peers reject", self.what);
         }
-        let status =
-            ReloadStatus { generation: status.generation + u64::from(!is_same), error: None, flaw, expires };
+        let status = ReloadStatus::new(status.generation + u64::from(!is_same), assessment);
         // The old configuration is dropped outside the lock.
         let _old = self.loaded.lock(|loaded| {
             let config = if is_same { Arc::clone(&loaded.config) } else { config };

@@ -8,8 +8,9 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 
 use super::config::{client_config, root_store, server_config, server_name};
+use super::expiry::{Bundle, Expiry, first_expiry};
 use super::explain::{expired, explain};
-use super::identity::not_after;
+use super::identity::{PeerIdentity, not_after};
 use super::source::{Identity, Reader, Source};
 use super::{ClientAuth, TlsError};
 
@@ -68,13 +69,18 @@ impl std::fmt::Debug for Trial {
 #[derive(Default)]
 pub(super) struct Assessment {
     pub(super) expires: Option<SystemTime>,
+    pub(super) first_expiry: Option<Expiry>,
+    pub(super) identity: Option<PeerIdentity>,
     pub(super) flaw: Option<TlsError>,
 }
 
-/// Assesses `identity`. Without a trial, only an expired certificate is found.
+/// Assesses `identity`. Without a trial, only an expired certificate is a flaw. `roots` may have
+/// its CA, and `client_roots` are those by which a server checks its clients.
 pub(super) fn assess(
     identity: &Identity,
     trial: Option<&Trial>,
+    roots: &[Source],
+    client_roots: &[Source],
     reader: &mut Reader,
 ) -> Result<Assessment, TlsError> {
     let flaw = match trial {
@@ -84,7 +90,25 @@ pub(super) fn assess(
             since.map(|since| TlsError::Flawed { origin: identity.origin.clone(), cause: expired(since) })
         }
     };
-    Ok(Assessment { expires: identity.chain.iter().filter_map(|link| not_after(link)).min(), flaw })
+    let chain = Bundle { origin: identity.origin.clone(), certificates: identity.chain.clone() };
+    let roots = bundles(trial.map_or(roots, |trial| std::slice::from_ref(&trial.roots)), reader);
+    Ok(Assessment {
+        expires: identity.chain.iter().filter_map(|link| not_after(link)).min(),
+        first_expiry: first_expiry(&chain, &roots, &bundles(client_roots, reader)),
+        identity: PeerIdentity::new(&identity.chain),
+        flaw,
+    })
+}
+
+/// Leaves out what cannot be read: a file that the configuration needs has failed before.
+fn bundles(sources: &[Source], reader: &mut Reader) -> Vec<Bundle> {
+    let read = |source: &Source| {
+        Some(Bundle {
+            origin: source.origin(),
+            certificates: reader.certificates("root certificates", source).ok()?,
+        })
+    };
+    sources.iter().filter_map(read).collect()
 }
 
 /// Runs a handshake. An error comes with the role whose certificate was rejected.

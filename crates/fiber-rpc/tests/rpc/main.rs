@@ -36,5 +36,6 @@ mod spans;
 mod streams;
 mod targets;
 mod tls;
+mod tls_expiry;
 mod tls_trial;
 mod wire;
