@@ -23,7 +23,8 @@ tests:
       - {series: 'kv_raft_applied_index{job="kvserver", instance="a"}', values: "0+60000x30"}
       - {series: 'kv_raft_applied_index{job="kvserver", instance="b"}', values: "0+60000x10 600000x20"}
     alert_rule_test:
-      - {eval_time: 9m, alertname: KvNoLeader}
+      - {eval_time: 9m, alertname: KvNodeCutOff}
+      - {eval_time: 20m, alertname: KvNoLeader}
       - {eval_time: 9m, alertname: KvNodeBehind}
       - eval_time: 20m
         alertname: KvNodeDown
@@ -33,12 +34,12 @@ tests:
               summary: Node c does not answer
               description: If most nodes are down, the cluster serves no requests. The log of the node says why it has exited.
       - eval_time: 20m
-        alertname: KvNoLeader
+        alertname: KvNodeCutOff
         exp_alerts:
-          - exp_labels: {severity: critical, job: kvserver, instance: b}
+          - exp_labels: {severity: warning, job: kvserver, instance: b}
             exp_annotations:
               summary: Node b knows no leader
-              description: It serves no requests. Most nodes must run and reach each other. `kvctl status` shows all of them.
+              description: It is not ready. Check its network and its name servers. `/readyz` says what it waits for.
       - eval_time: 20m
         alertname: KvNodeBehind
         exp_alerts:
@@ -139,7 +140,7 @@ tests:
       - eval_time: 200m
         alertname: KvRequestsFail
         exp_alerts:
-          - exp_labels: {severity: warning, job: kvserver, instance: a}
+          - exp_labels: {severity: critical, job: kvserver, instance: a}
             exp_annotations: {summary: Node a cannot answer more than 1 % of its requests}
 
   # The date of node a is wrong for a moment, that of node b stays a day ahead.
@@ -261,3 +262,213 @@ tests:
             exp_annotations:
               summary: Some slots of shop have no owner, or two shards claim them
               description: "`kvctl shard list` names the shard and the next step."
+
+  # The cases from here on list all alerts that fire, so they also show that no other one is critical.
+  # The leader a cannot replicate, and steps down. It stays behind, and node b serves.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x9"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="shop", cluster_id="a1", shard="0"}', values: "1x9"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="a"}', values: "1 1 0x7"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="b"}', values: "0 0 1x7"}
+      - {series: 'kv_job_failing{job="kvserver", instance="a", job_name="replication"}', values: "0 1 0x7"}
+      - {series: 'kv_job_failing{job="kvserver", instance="a", job_name="links"}', values: "0 1x8"}
+      - {series: 'kv_raft_peer_up{job="kvserver", instance="b", peer="0"}', values: "_ _ 0x7"}
+    promql_expr_test:
+      - eval_time: 2m
+        expr: &firing count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+      - eval_time: 9m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvMemberDown", severity="warning", instance="b"}', value: 1}
+          - {labels: '{alertname="KvJobFailing", severity="warning", instance="a"}', value: 1}
+
+  # The leader a cannot replicate, and no node takes over. The follower b is stalled, too, and the leader c loads.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="a"}', values: "1x5"}
+      - {series: 'kv_job_failing{job="kvserver", instance="a", job_name="replication"}', values: "1x5"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="b"}', values: "0x5"}
+      - {series: 'kv_job_failing{job="kvserver", instance="b", job_name="log"}', values: "1x5"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="c"}', values: "1x5"}
+      - {series: 'kv_raft_loading{job="kvserver", instance="c"}', values: "1x5"}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvLeaderStalled", severity="critical", instance="a"}', value: 1}
+          - {labels: '{alertname="KvLeaderStalled", severity="critical", instance="c"}', value: 1}
+          - {labels: '{alertname="KvJobFailing", severity="warning", instance="a"}', value: 1}
+          - {labels: '{alertname="KvJobFailing", severity="warning", instance="b"}', value: 1}
+
+  # An fsync of the leader a takes 200 ms, and node b takes over.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x15"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="shop", cluster_id="a1", shard="0"}', values: "1x15"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="a"}', values: "1 0x14"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="b"}', values: "0 1x14"}
+      - {series: 'kv_wal_fsync_duration_seconds_bucket{job="kvserver", instance="a", le="0.16"}', values: "0x15"}
+      - {series: 'kv_wal_fsync_duration_seconds_bucket{job="kvserver", instance="a", le="0.2"}', values: "0+300x15"}
+      - {series: 'kv_wal_fsync_duration_seconds_bucket{job="kvserver", instance="a", le="+Inf"}', values: "0+300x15"}
+      - {series: 'kv_wal_fsync_duration_seconds_bucket{job="kvserver", instance="b", le="0.002"}', values: "0+6000x15"}
+      - {series: 'kv_wal_fsync_duration_seconds_bucket{job="kvserver", instance="b", le="+Inf"}', values: "0+6000x15"}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: *firing
+      - eval_time: 15m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvFsyncSlow", severity="warning", instance="a"}', value: 1}
+
+  # A slow name server delays a restart of both nodes in minute 2. After minute 5 node b finds no peer, and after minute 10 neither does.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x15"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="shop", cluster_id="a1", shard="0"}', values: "1x15"}
+      - {series: 'kv_raft_has_leader{job="kvserver", instance="a"}', values: "1 1 0 1x7 0x4"}
+      - {series: 'kv_raft_has_leader{job="kvserver", instance="b"}', values: "1 1 0 1 1 1 0x9"}
+      - {series: 'kv_archive_age_seconds{job="kvserver", instance="a"}', values: "2x15"}
+      - {series: 'kv_archive_age_seconds{job="kvserver", instance="b"}', values: "2x5 62+60x9"}
+    promql_expr_test:
+      - eval_time: 2m
+        expr: *firing
+      - eval_time: 3m
+        expr: *firing
+      - eval_time: 10m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvNodeCutOff", severity="warning", instance="b"}', value: 1}
+      - eval_time: 15m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvNoLeader", severity="critical"}', value: 1}
+          - {labels: '{alertname="KvNodeCutOff", severity="warning", instance="a"}', value: 1}
+          - {labels: '{alertname="KvNodeCutOff", severity="warning", instance="b"}', value: 1}
+
+  # The nodes of a new cluster do not find each other.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_raft_has_leader{job="kvserver", instance="a"}', values: "0x3"}
+    promql_expr_test:
+      - eval_time: 3m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvNoLeader", severity="critical"}', value: 1}
+          - {labels: '{alertname="KvNodeCutOff", severity="warning", instance="a"}', value: 1}
+
+  # Node a ends after minute 2, and node b after minute 6.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x2 stale"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="shop", cluster_id="a1", shard="0"}', values: "1x6 stale"}
+      - {series: 'up{job="kvserver", instance="a"}', values: "1x2 0x9"}
+      - {series: 'up{job="kvserver", instance="b"}', values: "1x6 0x5"}
+    promql_expr_test:
+      - eval_time: 6m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvNodeDown", severity="warning", instance="a"}', value: 1}
+      - eval_time: 12m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvShardDown", severity="critical"}', value: 1}
+          - {labels: '{alertname="KvNodeDown", severity="warning", instance="a"}', value: 1}
+          - {labels: '{alertname="KvNodeDown", severity="warning", instance="b"}', value: 1}
+
+  # A CA certificate expires in minute 5. Prometheus then rejects node b. Node c was removed before, and node d has a year left.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_tls_certificate_expiry_timestamp_seconds{job="kvserver", instance="a"}', values: "300x15"}
+      - {series: 'kv_tls_certificate_expiry_timestamp_seconds{job="kvserver", instance="b"}', values: "300x4 stale"}
+      - {series: 'up{job="kvserver", instance="b"}', values: "1x4 0x10"}
+      - {series: 'kv_tls_certificate_expiry_timestamp_seconds{job="kvserver", instance="c"}', values: "300 stale"}
+      - {series: 'kv_tls_certificate_expiry_timestamp_seconds{job="kvserver", instance="d"}', values: "31536000x15"}
+    promql_expr_test:
+      - eval_time: 4m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvCertificateExpires", severity="warning", instance="a"}', value: 1}
+          - {labels: '{alertname="KvCertificateExpires", severity="warning", instance="b"}', value: 1}
+      - eval_time: 15m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvCertificateExpired", severity="critical", instance="a"}', value: 1}
+          - {labels: '{alertname="KvCertificateExpired", severity="critical", instance="b"}', value: 1}
+          - {labels: '{alertname="KvNodeDown", severity="warning", instance="b"}', value: 1}
+
+  # The certificates lack the addresses of the nodes. The clients of node b use a name.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_tls_missing_addresses{job="kvserver", instance="a"}', values: "1x15"}
+      - {series: 'kv_tls_handshakes_failed_total{job="kvserver", instance="a", door="resp"}', values: "0+9x15"}
+      - {series: 'kv_tls_missing_addresses{job="kvserver", instance="b"}', values: "1x15"}
+      - {series: 'kv_tls_handshakes_failed_total{job="kvserver", instance="b", door="resp"}', values: "0x15"}
+    promql_expr_test:
+      - eval_time: 15m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvCertificateLacksAddress", severity="warning", instance="a"}', value: 1}
+
+  # A new password reaches node a in minute 1, node b in minute 9, and node c only in minute 25.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x30"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="shop", cluster_id="a1", shard="0"}', values: "1x30"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="c", cluster="shop", cluster_id="a1", shard="0"}', values: "1x30"}
+      - {series: 'kv_config_differing_nodes{job="kvserver", instance="a", key="password"}', values: "0 2x7 1x15 0x5"}
+      - {series: 'kv_config_differing_nodes{job="kvserver", instance="b", key="password"}', values: "0 1x23 0x5"}
+      - {series: 'kv_config_differing_nodes{job="kvserver", instance="c", key="password"}', values: "0 1x7 2x15 0x5"}
+    promql_expr_test:
+      - eval_time: 8m
+        expr: *firing
+      - eval_time: 16m
+        expr: *firing
+      - eval_time: 22m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvSettingsDiffer", severity="warning"}', value: 1}
+      - eval_time: 26m
+        expr: *firing
+
+  # Node b listens on loopback, and the leader a does not reach it. A proxy brings the peers to node c.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x3"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="shop", cluster_id="a1", shard="0"}', values: "1x3"}
+      - {series: 'kv_config_loopback_members{job="kvserver", instance="a"}', values: "1x3"}
+      - {series: 'kv_raft_has_leader{job="kvserver", instance="a"}', values: "1x3"}
+      - {series: 'kv_raft_peer_up{job="kvserver", instance="a", peer="1"}', values: "0x3"}
+      - {series: 'kv_config_loopback_members{job="kvserver", instance="b"}', values: "1x3"}
+      - {series: 'kv_raft_has_leader{job="kvserver", instance="b"}', values: "0x3"}
+      - {series: 'kv_config_loopback_members{job="kvserver", instance="c"}', values: "1x3"}
+      - {series: 'kv_raft_has_leader{job="kvserver", instance="c"}', values: "1x3"}
+    promql_expr_test:
+      - eval_time: 3m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvPeerPortOnLoopback", severity="warning", instance="a"}', value: 1}
+          - {labels: '{alertname="KvPeerPortOnLoopback", severity="warning", instance="b"}', value: 1}
+          - {labels: '{alertname="KvMemberDown", severity="warning", instance="a"}', value: 1}
+          - {labels: '{alertname="KvNodeCutOff", severity="warning", instance="b"}', value: 1}
+
+  # Disk and memory are full on the leader a and on the follower b, and a breach closes no slots.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x3"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="a"}', values: "1x3"}
+      - {series: 'kv_disk_full{job="kvserver", instance="a"}', values: "1x3"}
+      - {series: 'kv_memory_full{job="kvserver", instance="a"}', values: "1x3"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="b"}', values: "0x3"}
+      - {series: 'kv_disk_full{job="kvserver", instance="b"}', values: "1x3"}
+      - {series: 'kv_memory_full{job="kvserver", instance="b"}', values: "1x3"}
+      - {series: 'kv_shard_breaches{job="kvserver", instance="a"}', values: "1x3"}
+      - {series: 'kv_shard_slots_closed{job="kvserver", instance="a"}', values: "0x3"}
+    promql_expr_test:
+      - eval_time: 3m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvDiskFull", severity="critical", instance="a"}', value: 1}
+          - {labels: '{alertname="KvDiskFull", severity="warning", instance="b"}', value: 1}
+          - {labels: '{alertname="KvOutOfMemory", severity="critical", instance="a"}', value: 1}
+          - {labels: '{alertname="KvShardBreach", severity="warning"}', value: 1}

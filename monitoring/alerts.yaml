@@ -1,5 +1,6 @@
 # Alert rules for Prometheus. They expect that the nodes are scraped as the job `kvserver`; see docs/operate/monitoring.md.
 # A job may have several clusters, each with several shards. Rules that compare nodes get both from kv_cluster_member_info.
+# As in the verdict, critical means that requests fail, or that data is at risk; see docs/reference/health.md.
 groups:
   - name: kvserver
     rules:
@@ -11,13 +12,40 @@ groups:
           summary: "Node {{ $labels.instance }} does not answer"
           description: "If most nodes are down, the cluster serves no requests. The log of the node says why it has exited."
 
+      - alert: KvShardDown
+        expr: max by (job, cluster, cluster_id, shard) (last_over_time(kv_cluster_member_info[1d]) * on (job, instance) group_left () up) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of shard {{ $labels.shard }} of {{ $labels.cluster }} answers"
+
       - alert: KvNoLeader
-        expr: kv_raft_has_leader == 0
+        # Nodes that have not formed or opened their cluster name none.
+        expr: |
+          max by (job, cluster, cluster_id, shard) (kv_raft_has_leader * on (job, instance) group_left (cluster, cluster_id, shard) kv_cluster_member_info) == 0
+            or (max by (job) (kv_raft_has_leader) == 0 unless on (job) kv_cluster_member_info)
         for: 30s
         labels: {severity: critical}
         annotations:
+          summary: "No node of {{ if $labels.cluster }}shard {{ $labels.shard }} of {{ $labels.cluster }}{{ else }}the cluster{{ end }} knows a leader"
+          description: "Requests fail. Most nodes must run and reach each other. `kvctl status` shows all of them."
+
+      - alert: KvNodeCutOff
+        expr: kv_raft_has_leader == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
           summary: "Node {{ $labels.instance }} knows no leader"
-          description: "It serves no requests. Most nodes must run and reach each other. `kvctl status` shows all of them."
+          description: "It is not ready. Check its network and its name servers. `/readyz` says what it waits for."
+
+      - alert: KvLeaderStalled
+        expr: |
+          kv_raft_is_leader == 1 and on (job, instance)
+            (kv_job_failing{job_name=~"executor|log|replication|apply|replies"} == 1 or kv_raft_loading == 1)
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The leader {{ $labels.instance }} is stalled or loading, and no other node takes over"
 
       - alert: KvMemberDown
         expr: kv_raft_peer_up == 0
@@ -71,11 +99,17 @@ groups:
           description: "Keys expire by the dates of a majority. Correct the date of this node. If all nodes report it, finish the upgrade."
 
       - alert: KvDiskFull
-        expr: kv_disk_full == 1
+        expr: kv_disk_full == 1 unless on (job, instance) kv_raft_is_leader == 0
         labels: {severity: critical}
         annotations:
           summary: "The disk of node {{ $labels.instance }} is full"
           description: "As the leader it refuses writes that add data. Delete keys or free space."
+
+      - alert: KvDiskFull
+        expr: kv_disk_full == 1 and on (job, instance) kv_raft_is_leader == 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of the follower {{ $labels.instance }} is full"
 
       - alert: KvDiskFillsUp
         expr: predict_linear(kv_disk_free_bytes[6h], 24 * 3600) < 0
@@ -83,6 +117,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of node {{ $labels.instance }} is full within a day if it goes on like this"
+
+      - alert: KvOutOfMemory
+        expr: kv_memory_full == 1 and on (job, instance) kv_raft_is_leader == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The leader {{ $labels.instance }} answers OOM to writes that add data"
+          description: "Raise max_memory, or delete keys."
 
       - alert: KvMemoryFillsUp
         # Only the leader of a shard evicts.
@@ -109,7 +151,7 @@ groups:
           sum by (job, instance) (rate(kv_request_errors_total{kind=~"not_appended|outcome_unknown"}[5m]))
             > 0.01 * sum by (job, instance) (rate(kv_requests_total[5m]))
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "Node {{ $labels.instance }} cannot answer more than 1 % of its requests"
 
@@ -134,11 +176,50 @@ groups:
           summary: "Clients of node {{ $labels.instance }} have given {{ $value }} wrong passwords in 10 minutes"
 
       - alert: KvCertificateExpires
-        expr: kv_tls_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
+        expr: (kv_tls_certificate_expiry_timestamp_seconds - time() > 0) < 14 * 24 * 3600
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "After that, neither peers nor clients can connect. Renew the files: the node reloads them within a minute."
+          summary: "A certificate of node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "`kvctl health` names the file, which may be that of a CA. Renew it: the node reloads it within a minute."
+
+      - alert: KvCertificateExpired
+        # Prometheus rejects an expired certificate, too, and then has only the last value.
+        expr: |
+          kv_tls_certificate_expiry_timestamp_seconds <= time()
+            or on (job, instance) (last_over_time(kv_tls_certificate_expiry_timestamp_seconds[1d]) <= time() and on (job, instance) up == 0)
+        labels: {severity: critical}
+        annotations:
+          summary: "A certificate of node {{ $labels.instance }} has expired"
+          description: "`kvserver check` on that machine names the file, which may be that of a CA."
+
+      - alert: KvCertificateLacksAddress
+        # Clients that connect by a name need no address.
+        expr: kv_tls_missing_addresses > 0 and on (job, instance) rate(kv_tls_handshakes_failed_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "TLS handshakes with node {{ $labels.instance }} fail, and its certificate lacks its address"
+
+      - alert: KvSettingsDiffer
+        # Each step of a rolling change alters the counts.
+        expr: |
+          max by (job, cluster, cluster_id, key) (kv_config_differing_nodes * on (job, instance) group_left (cluster, cluster_id) kv_cluster_member_info) > 0
+            unless on (job, cluster_id, key)
+          (changes(kv_config_differing_nodes[5m]) > 0) * on (job, instance) group_left (cluster, cluster_id) kv_cluster_member_info
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The setting {{ $labels.key }} differs among the nodes of {{ $labels.cluster }}"
+          description: "The next failover may change how the store behaves. `kvctl health` names the node."
+
+      - alert: KvPeerPortOnLoopback
+        # A proxy may bring the peers to such a port.
+        expr: kv_config_loopback_members > 0 and on (job, instance) (kv_raft_peer_up == 0 or kv_raft_has_leader == 0)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} reports a peer port on loopback, which other machines do not reach"
+          description: "`kvctl health` names the node. Set its nodeNlisten."
 
       - alert: KvCertificateReloadFails
         expr: kv_tls_reload_failed == 1
@@ -170,16 +251,33 @@ groups:
           description: "It may take writes as a second master. Make it a replica again, or stop it and run `kvctl import --finish`."
 
       - alert: KvShardBreach
-        expr: max by (job, cluster, cluster_id) (kv_shard_breaches * on (job, instance) group_left (cluster, cluster_id, shard) kv_cluster_member_info) > 0
+        expr: |
+          max by (job, cluster, cluster_id) (
+            (kv_shard_breaches unless kv_shard_slots_closed == 0) * on (job, instance) group_left (cluster, cluster_id, shard) kv_cluster_member_info
+          ) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Some slots of {{ $labels.cluster }} have no owner, or two shards claim them"
           description: "`kvctl shard list` names the shard and the next step."
 
+      - alert: KvShardBreach
+        expr: |
+          max by (job, cluster, cluster_id) (
+            (kv_shard_breaches and kv_shard_slots_closed == 0) * on (job, instance) group_left (cluster, cluster_id, shard) kv_cluster_member_info
+          ) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The shards of {{ $labels.cluster }} need attention, but no slots are closed"
+          description: "`kvctl shard list` names the shard and the next step."
+
       - alert: KvArchiveBehind
-        # The last value bridges a restart of the node.
-        expr: last_over_time(kv_archive_age_seconds[2m]) > 60
+        # The last value bridges a restart of the node. A node that is cut off does not know that the archive goes on.
+        expr: |
+          last_over_time(kv_archive_age_seconds[2m]) > 60 unless on (job, instance) (
+            kv_cluster_member_info and on (job, cluster_id, shard) (kv_cluster_member_info and on (job, instance) kv_archive_age_seconds <= 60)
+          )
         for: 2m
         labels: {severity: critical}
         annotations:

@@ -7,6 +7,8 @@
 
 pub mod endpoint;
 
+pub mod equal;
+
 mod file;
 
 mod mistakes;

@@ -77,8 +77,12 @@ macro_rules! settings {
         impl Settings {
             /// Returns a line `key=value` for each key. A password or a secret is `(hidden)`.
             pub fn lines(&self) -> String {
-                let values = [$( self.$field.shown($unit), $( self.$later.shown($later_unit), )* )*];
-                KEYS.iter().zip(values).map(|(key, value)| format!("{}={value}\n", key.name)).collect()
+                KEYS.iter().zip(self.shown_values()).map(|(key, value)| format!("{}={value}\n", key.name)).collect()
+            }
+
+            /// The values of [`KEYS`], as [`Settings::lines`] has them.
+            pub(crate) fn shown_values(&self) -> Vec<String> {
+                vec![$( self.$field.shown($unit), $( self.$later.shown($later_unit), )* )*]
             }
 
             /// Sets one key; nothing if there is no such key.
@@ -95,13 +99,14 @@ macro_rules! settings {
 }
 
 /// Gives the table of keys to a macro. Every new key needs a `+` before its row: the released
-/// `Settings` cannot get more fields.
+/// `Settings` cannot get more fields. Nodes [compare](crate::equal) a key whose description says
+/// "Equal on all nodes".
 #[macro_export]
 macro_rules! with_keys { ($make:ident) => { $make! {
     data: PathBuf = "data", "directory", path,
         "Where nodes keep their logs and snapshots, each in its own data directory node-ID, which is created if it is missing. Relative to the working directory. The flag --data sets it as well.";
     cluster: String = "moon", "text", text,
-        "The name of the cluster, equal on all its nodes: messages of nodes with another name are refused. Give each cluster its own if their addresses may ever get mixed up.";
+        "The name of the cluster. Equal on all nodes of a shard: messages of nodes with another name are refused. Give each cluster its own if their addresses may ever get mixed up.";
     sync: SyncMode = "full", "full or none", choice,
         "Whether writes are fsynced before they are acknowledged. With none a power failure loses acknowledged writes: for experiments only, and refused unless unsafe_no_sync is on.";
     unsafe_no_sync: bool = "off", "on or off", switch,
@@ -163,7 +168,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     + replica_port_offset: u16 = "0", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
         "Each node also listens as a replica: on the port of nodeNresp plus this. SENTINEL REPLICAS lists these ports, for clients that read from replicas. 0 opens no such listener, and lists no replicas. Equal on all nodes of a shard.";
     + preferred_zone: Option<String> = "", "the nodeNzone of some node, none for no preference", zone,
-        "The zone whose voters lead whenever one of them is up and keeps up. Choose the one with the clients that write most. Equal on all nodes.";
+        "The zone whose voters lead whenever one of them is up and keeps up. Choose the one with the clients that write most. Equal on all nodes of a shard.";
     tick_ms: Duration = "10", "milliseconds, 1 to 1000", milliseconds(1, 1_000),
         "The clock of the Raft core: heartbeats and election timeouts are multiples of it. Smaller costs CPU time while idle, larger makes timeouts coarser.";
     heartbeat_ms: Duration = "50", "milliseconds, 1 to 10000", milliseconds(1, 10_000),
@@ -171,7 +176,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     election_ms: Duration = "300", "milliseconds, 10 to 60000", milliseconds(10, 60_000),
         "The election timeout: a follower without a leader starts an election after a random time between this and twice this. Smaller means faster failover, larger means fewer needless elections when disks or networks stall. At least three heartbeats. On high-latency links the timeout grows with the measured RTT.";
     read_mode: LeaseUse = "quorum", "quorum, on_request or lease", choice,
-        "How the leader keeps reads linearizable. With quorum it asks a majority (ReadIndex), and does not depend on clocks. With lease a majority promises to elect no other leader for four fifths of election_ms, and reads cost no messages. That is safe if no clock runs over 10 % faster or slower than real time, and if the clock of a virtual machine keeps running while the machine is paused. With on_request it asks a majority, except for clients that want the lease. Equal on all nodes. Before you lower election_ms, go back to quorum on all nodes.";
+        "How the leader keeps reads linearizable. With quorum it asks a majority (ReadIndex), and does not depend on clocks. With lease a majority promises to elect no other leader for four fifths of election_ms, and reads cost no messages. That is safe if no clock runs over 10 % faster or slower than real time, and if the clock of a virtual machine keeps running while the machine is paused. With on_request it asks a majority, except for clients that want the lease. Equal on all nodes of a shard. Before you lower election_ms, go back to quorum on all nodes.";
     forward: bool = "on", "on or off", switch,
         "Whether followers forward requests to the leader. Off: they refuse them and name the leader, which only cluster-aware clients follow.";
     request_timeout_ms: Duration = "5000", "milliseconds, 10 to 600000", milliseconds(10, 600_000),
@@ -223,7 +228,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     max_backlog_bytes: usize = "1GiB", "bytes, 1MiB to 1TiB", bytes(1 << 20, 1 << 40),
         "Most bytes of requests and replies that wait for all Redis clients of a node together. memory_budget limits them, too.";
     max_memory: usize = "0", "bytes, 0 for no limit", bytes(0, 1 << 46),
-        "Most memory for keys and values. At the limit the leader refuses commands that may need more, and accepts those that remove keys. Nothing is evicted unless maxmemory_policy asks for it. A node needs 1.5 times this, and memory_budget, and 72 MiB. If the key is left out in a container, it follows the memory limit of the cgroup. Equal on all nodes, because the value of the leader applies.";
+        "Most memory for keys and values. At the limit the leader refuses commands that may need more, and accepts those that remove keys. Nothing is evicted unless maxmemory_policy asks for it. A node needs 1.5 times this, and memory_budget, and 72 MiB. If the key is left out in a container, it follows the memory limit of the cgroup. Equal on all nodes of a shard, because the value of the leader applies.";
     + memory_budget: usize = "0", "bytes, at least 8MiB; 0 follows max_memory", bytes(0, 1 << 46),
         "Most memory for all that is not data: requests, replies, scripts, subscribers, tracking, the end of the log, the history for watches. At the limit the command or the client that holds the most is refused or disconnected. With 0 it is a quarter of max_memory and at least 128 MiB, or 2 GiB without max_memory. Raise it for very large replies, or for many clients with large values.";
     + container_memory_percent: usize = "100", "0 to 100", count(0, 100),

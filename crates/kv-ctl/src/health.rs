@@ -99,10 +99,11 @@ fn shard_facts((listed, survey): (Option<&Listed>, &Survey)) -> ShardFacts {
     }
 }
 
-/// The verdict, its problems, and the tolerance of each shard.
+/// The verdict, its problems and remarks, and the tolerance of each shard.
 pub(crate) fn lines(surveys: &Surveys, verdict: &Verdict) -> Vec<String> {
     let mut lines = vec![format!("{}: {}", verdict.verdict.as_str(), verdict.summary)];
     lines.extend(verdict.problems.iter().map(|problem| format!("- {}", problem.message)));
+    lines.extend(verdict.remarks.iter().map(|remark| format!("note: {remark}")));
     for (shard, (_, survey)) in verdict.shards.iter().zip(surveys.each()) {
         let tolerance = shard.spare_voters.map(|spare| tolerance(spare, &survey.health));
         if surveys.report.is_some() {

@@ -32,7 +32,7 @@ pub mod internal {
     pub use crate::daemon::{Recovery, check, run_node, warnings};
     pub use kv_archive::fuzz::read_archive;
     pub use kv_config::{Config, Settings};
-    pub use kv_node::auth::certificates::check_certificates;
+    pub use kv_node::auth::certificates::{certificate_warnings, check_certificates};
     pub use kv_node::members::Undone;
     pub use kv_node::peers::full_status::ArchiveStatus;
     pub use kv_transfer::follow::decision;

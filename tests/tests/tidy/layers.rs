@@ -85,7 +85,7 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
             &["peers", "storage"],
             &["forward", "verdict"],
             &["auth", "shards"],
-            &["topology"],
+            &["drift", "topology"],
             &["status"],
         ],
     ),

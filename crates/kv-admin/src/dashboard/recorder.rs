@@ -132,7 +132,8 @@ impl Recorder<'_> {
             time_ms,
             node: dashboard.group.id().0,
             requests: metrics.sum("kv_requests_total") + clerks.duration.count(),
-            failed: metrics.sum("kv_request_errors_total") + clerks.errors.get(),
+            failed: metrics.sum_where("kv_request_errors_total", |kind| kind != "invalid")
+                + clerks.errors.get(),
             errors: metrics.sum("kv_error_replies_total") + clerks.errors.get(),
             latencies: metrics
                 .distribution(&["kv_request_duration_seconds", "kv_clerk_request_duration_seconds"]),
@@ -153,7 +154,7 @@ impl Recorder<'_> {
             lacked_leader: std::mem::take(&mut self.lacked_leader),
             ..counted
         };
-        dashboard.reporter.note_requests(sample.requests, sample.failed);
+        dashboard.reporter.end_period(sample.requests, sample.failed);
         self.counted = counted;
         self.counted_at = now;
         self.cpu_ms = cpu_ms;

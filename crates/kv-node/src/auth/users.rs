@@ -90,9 +90,14 @@ impl Auth {
         self.exposure.password.lock(|password| password.reveal().is_some())
     }
 
+    /// The password of the configuration, as it was read last.
+    pub(crate) fn conf_password(&self) -> Password {
+        self.exposure.password.lock(|password| password.clone())
+    }
+
     /// Equal for nodes whose configuration files have the same password.
     pub fn password_proof(&self, nonce: &[u8; 32]) -> Vec<u8> {
-        let password = self.exposure.password.lock(|password| password.clone());
+        let password = self.conf_password();
         let key =
             ring::hmac::Key::new(ring::hmac::HMAC_SHA256, password.reveal().unwrap_or_default().as_bytes());
         ring::hmac::sign(&key, nonce).as_ref().to_vec()
@@ -126,8 +131,7 @@ impl Auth {
         }
         let options = RequestOptions::until(deadline);
         let record = record::read(|program| self.dispatcher.execute_first(&[program], options).remove(0))?;
-        record::parse(record.as_ref(), &self.exposure.password.lock(|password| password.clone()))
-            .map(Arc::new)
+        record::parse(record.as_ref(), &self.conf_password()).map(Arc::new)
     }
 
     /// Checks the name and the password of a browser, if the user `default` needs a password.

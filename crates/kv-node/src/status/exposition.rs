@@ -12,6 +12,7 @@ use kv_protocol::slots::FIRST_SHARD;
 use raft_core::replica::ReplicaStatus;
 
 use super::StatusReporter;
+use crate::verdict::closes_slots;
 
 impl StatusReporter {
     pub fn write_metrics(&self, out: &mut String) {
@@ -40,6 +41,12 @@ impl StatusReporter {
             "kv_raft_log_current",
             "1 if the log of this node is current.",
             u64::from(self.detector.has_current_log()),
+        );
+        let vitals = self.vitals_now();
+        text.gauge(
+            "kv_raft_loading",
+            "1 while this node loads a snapshot or replays its log.",
+            u8::from(vitals.is_loading),
         );
         let blocked_clients = self.group.blocked_clients();
         text.gauge(
@@ -86,6 +93,11 @@ impl StatusReporter {
         let used = self.group.store.view().memory_bytes();
         text.gauge("kv_memory_used_bytes", "Memory of the data, as it counts against max_memory.", used);
         text.gauge("kv_max_memory_bytes", "The limit max_memory; 0 is none.", self.group.memory.limit());
+        text.gauge(
+            "kv_memory_full",
+            "1 if writes that add data would get OOM here.",
+            u8::from(vitals.is_out_of_memory()),
+        );
         let defragmenter = self.group.memory.defragmenter.figures();
         text.gauge(
             "kv_memory_defrag_running",
@@ -158,6 +170,7 @@ impl StatusReporter {
         if let Some(replica) = self.group.replica.get() {
             write_replica(&mut text, &replica.status());
         }
+        self.drift.write_metrics(&mut text);
         self.write_way_back(&mut text);
         self.write_jobs(&mut text);
         self.detector.write_health(&mut text);
@@ -192,10 +205,16 @@ impl StatusReporter {
         text.gauge("kv_shard_id", "The shard of this node.", u64::from(routes.own.shard));
         text.gauge("kv_shard_slots", "Slots that the shard owns.", routes.own.slots.len());
         text.gauge("kv_shard_moving", "1 while slots move to or from the shard.", u64::from(is_moving));
+        let breaches = self.inquiries.breaches(&routes.map);
         text.gauge(
             "kv_shard_breaches",
             "Known breaches of the rule that one shard serves each slot.",
-            self.inquiries.breaches(&routes.map).len(),
+            breaches.len(),
+        );
+        text.gauge(
+            "kv_shard_slots_closed",
+            "1 if a known breach keeps some slots from being served.",
+            u8::from(breaches.iter().any(closes_slots)),
         );
         text.counter(
             "kv_shard_writes_total",

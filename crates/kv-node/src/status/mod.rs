@@ -1,6 +1,7 @@
 //! Where the node stands: `/status`, `/readyz` and `/metrics`.
 
 mod exposition;
+mod flushes;
 mod redis_replicas;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use raft_core::core::Role as RaftRole;
 
 use crate::auth::certificates::Certificates;
 use crate::auth::users::Auth;
+use crate::drift::DriftCheck;
 use crate::group::Group;
 use crate::members::Roster;
 use crate::peers::connections::Peers;
@@ -28,6 +30,7 @@ use crate::storage::space::Space;
 use crate::topology::check_result::CheckResult;
 use crate::topology::inquiries::Inquiries;
 use crate::verdict::Vitals;
+use flushes::Flushes;
 pub use redis_replicas::RedisReplicas;
 
 pub struct StatusReporter {
@@ -42,6 +45,7 @@ pub struct StatusReporter {
     pub detector: Arc<FailureDetector>,
     pub auth: Arc<Auth>,
     pub certificates: Arc<Certificates>,
+    pub drift: Arc<DriftCheck>,
     pub inquiries: Arc<Inquiries>,
     pub started: Instant,
     pub reported: Reported,
@@ -57,6 +61,7 @@ pub struct Reported {
     archive: Spin<(ArchiveStatus, u64, Option<Instant>)>,
     /// The requests in the last sample of the dashboard, and those of them that have failed.
     requests: Spin<(u64, u64)>,
+    flushes: Spin<Flushes>,
     pub redis_replicas: RedisReplicas,
 }
 
@@ -121,6 +126,7 @@ impl StatusReporter {
         let (requests, failed) = self.reported.requests.lock(|counts| *counts);
         let members = self.members.member_entries();
         let failures = self.group.failures.lasting();
+        let now = time::now();
         Vitals {
             time_ms: (unix_time().as_millis() as u64).saturating_add_signed(self.group.clock_offset_ms()),
             used_memory: self.group.store.view().memory_bytes(),
@@ -130,7 +136,8 @@ impl StatusReporter {
             usable_memory: process::usable_memory_bytes(),
             disk_free: self.space.free_bytes(),
             disk_total: self.space.total_bytes(),
-            certificate_expiry_ms: self.certificates.certificate_expiry().map(|it| it.as_millis() as u64),
+            flushes: self.reported.flushes.lock(|flushes| flushes.times(now)),
+            certificate: self.certificates.facts(),
             backup: self.backup_status(),
             backup_interval_ms: self.config.settings.backup_interval_ms.as_millis() as u64,
             has_refused_write: self.group.memory.has_refused(),
@@ -141,11 +148,17 @@ impl StatusReporter {
             is_sharded: self.group.store.routes().is_some(),
             is_loading: self.group.loading.is_loading(),
             way_back: self.way_back(),
+            state_note: self.check_result.note(),
+            drift: self.drift.drift(),
         }
     }
 
-    pub fn note_requests(&self, requests: u64, failed: u64) {
+    /// Ends a period of the dashboard, which had these requests.
+    pub fn end_period(&self, requests: u64, failed: u64) {
         self.reported.requests.lock(|counts| *counts = (requests, failed));
+        let fsyncs = self.metrics.distribution(&["kv_wal_fsync_duration_seconds"]);
+        let now = time::now();
+        self.reported.flushes.lock(|flushes| flushes.note(fsyncs, now));
     }
 
     fn activity(&self) -> Activity {

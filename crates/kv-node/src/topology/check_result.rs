@@ -53,7 +53,7 @@ impl CheckResult {
         self.found.lock(|found| !found.kept.is_empty())
     }
 
-    fn note(&self) -> Option<String> {
+    pub(crate) fn note(&self) -> Option<String> {
         let Found { difference, dispute, kept, .. } = self.found.lock(|found| found.clone());
         let kept: Vec<String> = kept.iter().map(|path| path.display().to_string()).collect();
         let repaired = (!kept.is_empty()).then(|| {

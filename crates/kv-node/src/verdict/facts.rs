@@ -1,6 +1,7 @@
 //! `Facts`: what the members of all shards have answered at about one moment.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use kv_process::background::Job;
 use kv_protocol::command::{BackupStatus, Health, NodeStatus, Role};
@@ -59,7 +60,8 @@ pub struct Vitals {
     pub(crate) used_budget: u64,
     pub(crate) disk_free: u64,
     pub(crate) disk_total: u64,
-    pub(crate) certificate_expiry_ms: Option<u64>,
+    #[serde(flatten)]
+    pub(crate) certificate: CertificateFacts,
     pub(crate) backup: Option<BackupStatus>,
     pub(crate) backup_interval_ms: u64,
     /// Whether it has lately refused a write at `max_memory`.
@@ -77,6 +79,55 @@ pub struct Vitals {
     /// The Redis server that is kept as a replica after a take-over, and whether it follows this
     /// node.
     pub(crate) way_back: Option<(String, bool)>,
+    /// The part of its note that is about a state hash that differs or has differed.
+    pub(crate) state_note: Option<String>,
+    pub(crate) flushes: FlushTimes,
+    pub(crate) drift: Drift,
+}
+
+/// The certificates that a node uses. Releases up to 0.5.0 report only the expiry of their own
+/// chain.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CertificateFacts {
+    #[serde(rename = "certificate_expiry_ms")]
+    pub(crate) expiry_ms: Option<u64>,
+    /// Describes the certificate that expires then.
+    #[serde(rename = "certificate_expiring")]
+    pub(crate) expiring: Option<String>,
+    /// The addresses for clients that its certificate lacks.
+    #[serde(rename = "certificate_missing_hosts")]
+    pub(crate) missing_hosts: Vec<String>,
+}
+
+/// The medians of the fsync times of the log in the last periods of the dashboard.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct FlushTimes {
+    /// `None` unless there are enough periods to call a disk slow.
+    pub(crate) lowest_us: Option<u64>,
+    pub(crate) highest_us: Option<u64>,
+}
+
+/// How the configuration of a node differs from that of others. It has no maps by ID: serde cannot
+/// read those where [`Vitals`] are flattened.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Drift {
+    /// The other members that differ, each with the keys.
+    pub(crate) members: Vec<(u64, Vec<String>)>,
+    /// On the leader of a later shard: the keys that differ from shard 0.
+    pub(crate) first_shard: Vec<String>,
+    /// For how long these two have been the same.
+    pub(crate) unchanged_ms: u64,
+    /// The members whose peer port is on loopback, while they have peers on other machines.
+    pub(crate) loopbacks: Vec<(u64, SocketAddr)>,
+}
+
+impl Drift {
+    pub(super) fn has_differences(&self) -> bool {
+        !self.members.is_empty() || !self.first_shard.is_empty()
+    }
 }
 
 impl Vitals {

@@ -6,11 +6,15 @@
 //!   kvctl asks all members (ctl/survey.rs) ─────────┘                 └──► kvctl status, health
 //! ```
 //!
-//! [`judge`] does no I/O and reads no clock. It has the rules on leaders and majorities, and
-//! `nodes` has those on the members and their resources.
+//! [`judge`] does no I/O and reads no clock. It has the rules on leaders and majorities,
+//! `nodes` has those on the members and their resources, and `drift` those on their configuration.
+//!
+//! A problem is critical if requests fail or data is at risk. `monitoring/alerts.yaml` follows the
+//! same rule, and `docs/reference/health.md` has the alert for each kind of problem.
 //!
 //! `kvctl` collects the answers itself, so that its verdict depends on no single node.
 
+mod drift;
 mod facts;
 mod nodes;
 
@@ -23,6 +27,7 @@ use serde::Serialize;
 
 use crate::peers::full_status::FullStatus;
 
+pub(crate) use facts::{CertificateFacts, Drift, FlushTimes};
 pub use facts::{Facts, NodeFacts, ShardFacts, Vitals};
 
 /// The JSON of `/verdict`. `docs/reference/health.md` describes the fields.
@@ -38,7 +43,7 @@ pub struct Verdict {
     /// The critical ones come first.
     pub problems: Vec<Problem>,
     /// What is no fault, but worth knowing.
-    pub(crate) remarks: Vec<String>,
+    pub remarks: Vec<String>,
 }
 
 /// From the best to the worst.
@@ -83,7 +88,7 @@ pub struct ShardVerdict {
 #[derive(Clone, Debug, Serialize)]
 pub struct Problem {
     pub(crate) kind: Kind,
-    /// Whether requests fail because of it.
+    /// Whether requests fail, or data is at risk.
     pub(crate) is_critical: bool,
     pub(crate) shard: Option<ShardId>,
     pub(crate) node: Option<u64>,
@@ -103,6 +108,10 @@ pub(crate) enum Kind {
     Memory,
     DiskFull,
     Disk,
+    SlowDisk,
+    State,
+    Settings,
+    Loopback,
     Backup,
     Archive,
     Certificate,
@@ -113,13 +122,16 @@ pub(crate) enum Kind {
     Node,
 }
 
-/// Collects the problems of one shard, and names the shard in their messages.
+/// Collects the problems and remarks of one shard, and names the shard in their messages.
 struct Examination<'a> {
     shard: &'a ShardFacts,
     is_sharded: bool,
     /// Whether some node of the store has an archive.
     is_archived: bool,
+    /// Whether the settings of the store are being changed node by node.
+    is_rolling: bool,
     problems: Vec<Problem>,
+    remarks: Vec<String>,
 }
 
 impl Examination<'_> {
@@ -128,12 +140,16 @@ impl Examination<'_> {
     }
 
     fn add(&mut self, kind: Kind, is_critical: bool, node: Option<u64>, text: &str) {
-        let message = if self.is_sharded {
-            sentence(&format!("shard {}: {text}", self.shard.id))
-        } else {
-            sentence(text)
-        };
+        let message = self.message(text);
         self.problems.push(Problem { kind, is_critical, shard: Some(self.shard.id), node, message });
+    }
+
+    fn remark(&mut self, text: &str) {
+        self.remarks.push(self.message(text));
+    }
+
+    fn message(&self, text: &str) -> String {
+        if self.is_sharded { sentence(&format!("shard {}: {text}", self.shard.id)) } else { sentence(text) }
     }
 }
 
@@ -142,11 +158,20 @@ pub fn judge(facts: &Facts) -> Verdict {
     let mut problems = Vec::new();
     let mut shards = Vec::new();
     let is_archived = facts.nodes().filter_map(|node| node.status.as_ref()).any(|it| it.archive.is_some());
+    let is_rolling = drift::is_rolling(facts);
+    let mut remarks = remarks(facts);
     for shard in &facts.shards {
-        let mut examination =
-            Examination { shard, is_sharded: facts.is_sharded, is_archived, problems: Vec::new() };
+        let mut examination = Examination {
+            shard,
+            is_sharded: facts.is_sharded,
+            is_archived,
+            is_rolling,
+            problems: Vec::new(),
+            remarks: Vec::new(),
+        };
         shards.push(judge_shard(&mut examination, &facts.breaches));
         problems.extend(examination.problems);
+        remarks.extend(examination.remarks);
     }
     problems.extend(facts.breaches.iter().map(|breach| Problem {
         kind: Kind::Slots,
@@ -175,7 +200,7 @@ pub fn judge(facts: &Facts) -> Verdict {
         spare_voters: shards.iter().map(|shard| shard.spare_voters).min().flatten(),
         shards,
         problems,
-        remarks: remarks(facts),
+        remarks,
     }
 }
 
@@ -201,6 +226,7 @@ fn judge_shard(examination: &mut Examination<'_>, breaches: &[Breach]) -> ShardV
             examination.add(Kind::NoLeader, true, None, "no leader is elected");
         }
         nodes::examine(examination, lacks_voters);
+        drift::examine(examination);
     }
 
     let mut breaches = breaches.iter().filter(|it| it.shard == shard.id && it.kind != BreachKind::Fenced);
@@ -238,7 +264,7 @@ fn judge_shard(examination: &mut Examination<'_>, breaches: &[Breach]) -> ShardV
 }
 
 /// Whether some slots are not served while a breach lasts.
-fn closes_slots(breach: &Breach) -> bool {
+pub(crate) fn closes_slots(breach: &Breach) -> bool {
     matches!(breach.kind, BreachKind::Twins | BreachKind::Empty | BreachKind::Lost | BreachKind::Recovered)
 }
 
@@ -255,13 +281,19 @@ fn summary(facts: &Facts, verdict: State, shards: &[ShardVerdict], problems: &[P
     let failing: Vec<String> = failing.map(|shard| shard.id.to_string()).collect();
     // The other voters may have just stopped, or only the asker may be cut off from them.
     let lacks_majority = shards.iter().any(|shard| shard.reachable_voters <= shard.voters / 2);
+    let is_critical = |kinds: &[Kind]| problems.iter().any(|it| it.is_critical && kinds.contains(&it.kind));
     let service = match (verdict, &failing[..]) {
         (State::Starting, _) if !facts.is_sharded => "but the cluster serves no requests yet".to_owned(),
         (State::Unavailable, _) if !facts.is_sharded => "and requests fail".to_owned(),
         (_, [one]) => format!("and requests for shard {one} fail"),
         (_, [_, ..]) => format!("and requests for the shards {} fail", failing.join(", ")),
-        _ if problems.iter().any(|problem| problem.is_critical) => "but writes are refused".to_owned(),
+        _ if is_critical(&[Kind::OutOfMemory, Kind::DiskFull, Kind::Stalled]) => {
+            "but writes are refused".to_owned()
+        }
         _ if lacks_majority => "and requests may fail: no majority of the voters answers".to_owned(),
+        _ if is_critical(&[Kind::Certificate]) => "but a certificate has expired".to_owned(),
+        _ if is_critical(&[Kind::Requests]) => "but some requests fail".to_owned(),
+        _ if problems.iter().any(|problem| problem.is_critical) => "but data is at risk".to_owned(),
         _ if shards.len() > 1 => "and all shards serve requests".to_owned(),
         _ => "and the cluster serves requests".to_owned(),
     };

@@ -4,7 +4,7 @@
 use kv_process::background::Job;
 use kv_protocol::command::NodeStatus;
 
-use super::{Examination, Facts, Kind, NodeFacts, Problem, Vitals};
+use super::{CertificateFacts, Examination, Facts, Kind, NodeFacts, Problem, Vitals};
 
 /// From this percentage on, memory is nearly full.
 const NEARLY_FULL: u64 = 90;
@@ -14,6 +14,11 @@ const FULL: u64 = 99;
 
 /// Beyond this percentage, failing requests are a problem.
 const FAILING: u64 = 1;
+
+/// A disk is slow if its fsyncs take this many times as long as those of a majority, and at least
+/// [`SLOW_FLUSH_US`] longer.
+const SLOW_FLUSH_FACTOR: u64 = 4;
+const SLOW_FLUSH_US: u64 = 20_000;
 
 const ARCHIVE_LATE_MS: u64 = 60_000;
 const CERTIFICATE_WARNING_MS: u64 = 14 * 86_400_000;
@@ -32,6 +37,7 @@ pub(super) fn examine(examination: &mut Examination<'_>, lacks_voters: bool) {
         disk(examination, status, node.vitals.as_ref());
         if let Some(vitals) = &node.vitals {
             process(examination, status, vitals);
+            slow_disk(examination, status.id, vitals);
         }
     }
     memory(examination);
@@ -67,7 +73,11 @@ fn note(examination: &mut Examination<'_>, status: &NodeStatus, vitals: Option<&
         examination.add(kind, kind == Kind::Stalled && leads, Some(id), &format!("node {id}: {text}"));
         rest = rest.replace(text, "");
     }
-    let rest = rest.trim_end_matches([';', ' ']);
+    if let Some(text) = vitals.and_then(|vitals| vitals.state_note.as_ref()) {
+        examination.add(Kind::State, true, Some(id), &format!("node {id}: {text}"));
+        rest = rest.replace(text, "");
+    }
+    let rest = rest.trim_matches([';', ' ']);
     if !rest.is_empty() {
         let kind = if vitals.is_some_and(|vitals| vitals.is_loading) { Kind::Loading } else { Kind::Node };
         examination.add(kind, kind == Kind::Loading && leads, Some(id), &format!("node {id}: {rest}"));
@@ -99,12 +109,65 @@ fn process(examination: &mut Examination<'_>, status: &NodeStatus, vitals: &Vita
     if let share @ NEARLY_FULL.. = percent(status.activity.memory_bytes, vitals.usable_memory) {
         examination.warn(Kind::Memory, Some(id), &format!("node {id} takes {share} % of its RAM"));
     }
-    let state = match vitals.certificate_expiry_ms.map(|expiry| expiry.saturating_sub(vitals.time_ms)) {
-        Some(0) => "has expired".to_owned(),
-        Some(left_ms @ ..CERTIFICATE_WARNING_MS) => format!("expires in {}", duration(left_ms)),
-        _ => return,
-    };
-    examination.warn(Kind::Certificate, Some(id), &format!("the certificate of node {id} {state}"));
+    if let Some((text, has_expired)) = vitals.certificate.expiry_warning(vitals.time_ms) {
+        examination.add(Kind::Certificate, has_expired, Some(id), &format!("node {id}: {text}"));
+    }
+    if let Some(text) = vitals.certificate.address_remark(id) {
+        examination.remark(&text);
+    }
+}
+
+impl CertificateFacts {
+    /// Says so if a certificate expires soon, and returns whether it has expired.
+    pub(crate) fn expiry_warning(&self, now_ms: u64) -> Option<(String, bool)> {
+        let certificate = self.expiring.as_deref().unwrap_or("the certificate");
+        match self.expiry_ms?.saturating_sub(now_ms) {
+            0 => Some((format!("{certificate} has expired"), true)),
+            left_ms @ ..CERTIFICATE_WARNING_MS => {
+                Some((format!("{certificate} expires in {}", duration(left_ms)), false))
+            }
+            _ => None,
+        }
+    }
+
+    /// A missing address is no problem, because clients may use a name.
+    pub(crate) fn address_remark(&self, id: u64) -> Option<String> {
+        (!self.missing_hosts.is_empty()).then(|| {
+            format!(
+                "the certificate of node {id} lacks its address {}, so clients must expect a name that it has",
+                self.missing_hosts.join(" and ")
+            )
+        })
+    }
+}
+
+/// The best period of the node is compared with the worst of the others, so a moment does not
+/// count, and neither does a time in which all disks were slow.
+fn slow_disk(examination: &mut Examination<'_>, id: u64, vitals: &Vitals) {
+    let shard = examination.shard;
+    let Some(own_us) = vitals.flushes.lowest_us else { return };
+    let voters = || shard.nodes.iter().filter(|node| shard.votes(node.id));
+    let times = voters()
+        .filter(|node| node.status.is_some())
+        .filter_map(|node| node.vitals.as_ref()?.flushes.highest_us);
+    let is_faster = |us: &u64| *us <= own_us / SLOW_FLUSH_FACTOR && own_us - us >= SLOW_FLUSH_US;
+    let faster = Vec::from_iter(times.filter(is_faster));
+    if let Some(others_us) = faster.iter().max().filter(|_| faster.len() > voters().count() / 2) {
+        let text = format!(
+            "the disk of node {id} is slow: an fsync takes {} ms, and at most {} ms on a majority",
+            own_us / 1000,
+            others_us.div_ceil(1000)
+        );
+        examination.warn(Kind::SlowDisk, Some(id), &text);
+    }
+}
+
+impl Vitals {
+    /// Whether writes that add data get `OOM` if the node leads.
+    pub(crate) fn is_out_of_memory(&self) -> bool {
+        let share = percent(self.used_memory, self.max_memory);
+        (share >= FULL && !self.evicts) || (share >= NEARLY_FULL && self.has_refused_write)
+    }
 }
 
 /// Only the limit of the leader applies.
@@ -112,7 +175,7 @@ fn memory(examination: &mut Examination<'_>) {
     let Some(vitals) = examination.shard.newest().and_then(|node| node.vitals.as_ref()) else { return };
     let share = percent(vitals.used_memory, vitals.max_memory);
     let text = format!("the data takes {share} % of max_memory");
-    if (share >= FULL && !vitals.evicts) || (share >= NEARLY_FULL && vitals.has_refused_write) {
+    if vitals.is_out_of_memory() {
         let text = format!("{text}, and writes get OOM. Raise max_memory, or delete keys");
         examination.add(Kind::OutOfMemory, true, None, &text);
     } else if share >= NEARLY_FULL && !vitals.evicts {
@@ -147,7 +210,7 @@ fn backup(examination: &mut Examination<'_>) {
     {
         let text =
             format!("the scheduled backup is overdue: the last one is {} old", duration(now_ms - last_ms));
-        examination.warn(Kind::Backup, None, &text);
+        examination.add(Kind::Backup, true, None, &text);
     }
 }
 
@@ -173,7 +236,12 @@ fn archive(examination: &mut Examination<'_>) {
     }
     let archives = examination.shard.answering().filter_map(|(_, status)| status.archive.as_ref());
     if let Some(newest) = archives.max_by_key(|it| it.until_ms).filter(|it| it.age_ms > ARCHIVE_LATE_MS) {
-        examination.warn(Kind::Archive, None, &format!("the archive is {} behind", duration(newest.age_ms)));
+        examination.add(
+            Kind::Archive,
+            true,
+            None,
+            &format!("the archive is {} behind", duration(newest.age_ms)),
+        );
     }
 }
 
@@ -185,7 +253,7 @@ pub(super) fn failing_requests(facts: &Facts) -> Option<Problem> {
     let failed: u64 = vitals().map(|it| it.failed).sum();
     (requests > 0 && failed * 100 > FAILING * requests).then(|| Problem {
         kind: Kind::Requests,
-        is_critical: false,
+        is_critical: true,
         shard: None,
         node: None,
         message: format!("{} % of the requests fail.", percent(failed, requests).min(100)),

@@ -180,14 +180,17 @@ fn backups_archives_and_certificates_have_deadlines() {
     let every = |backup_interval_ms| {
         after(1, |_, it| *it = Vitals { backup: Some(backup.clone()), backup_interval_ms, ..it.clone() })
     };
-    assert_eq!([every(1000), every(1001)], [vec![(Kind::Backup, false)], vec![]]);
+    assert_eq!([every(1000), every(1001)], [vec![(Kind::Backup, true)], vec![]]);
     let behind = |age_ms| {
         let verdict = judge(&archived(1, age_ms));
         Vec::from_iter(verdict.problems.iter().map(|problem| (problem.kind, problem.is_critical)))
     };
-    assert_eq!([behind(60_001), behind(60_000)], [vec![(Kind::Archive, false)], vec![]]);
-    let left = |days: u64| after(1, |_, it| it.certificate_expiry_ms = Some(NOW_MS + days * 86_400_000));
-    assert_eq!([left(13), left(14)], [vec![(Kind::Certificate, false)], vec![]]);
+    assert_eq!([behind(60_001), behind(60_000)], [vec![(Kind::Archive, true)], vec![]]);
+    let left = |days: u64| after(1, |_, it| it.certificate.expiry_ms = Some(NOW_MS + days * 86_400_000));
+    assert_eq!(
+        [left(0), left(13), left(14)],
+        [vec![(Kind::Certificate, true)], vec![(Kind::Certificate, false)], vec![]]
+    );
 }
 
 fn archived(shards: ShardId, age_ms: u64) -> Facts {
@@ -227,7 +230,7 @@ fn a_failing_job_is_reported_once_and_by_its_kind() {
 #[test]
 fn more_than_one_failed_request_in_a_hundred_is_a_problem() {
     let failed = |failed| after(1, |_, it| *it = Vitals { requests: 100, failed, ..it.clone() });
-    assert_eq!([failed(2), failed(1)], [vec![(Kind::Requests, false)], vec![]]);
+    assert_eq!([failed(2), failed(1)], [vec![(Kind::Requests, true)], vec![]]);
 }
 
 #[test]
@@ -269,4 +272,71 @@ fn a_single_node_that_replays_its_log_is_starting() {
     let verdict = with_hindered(facts, 0, true);
     assert_eq!(verdict.summary, "1 of 1 node is up, but the cluster serves no requests yet.");
     assert_eq!(messages(&verdict), ["Node 0: loading: 7 %."]);
+}
+
+fn vitals(facts: &mut Facts, node: usize) -> &mut Vitals {
+    facts.shards[0].nodes[node].vitals.as_mut().unwrap()
+}
+
+#[test]
+fn a_state_that_has_differed_puts_data_at_risk() {
+    let mut facts = store(1);
+    facts.shards[0].nodes[1].status.as_mut().unwrap().node.note = "it differs; it waits".to_owned();
+    vitals(&mut facts, 1).state_note = Some("it differs".to_owned());
+    let verdict = judge(&facts);
+    assert_eq!(messages(&verdict), ["Node 1: it differs.", "Node 1: it waits."]);
+    assert_eq!(verdict.summary, "3 of 3 nodes are up, but data is at risk.");
+}
+
+#[test]
+fn the_vitals_of_the_last_release_have_their_expiry_and_no_other_problem() {
+    let mut facts = store(1);
+    let json = format!(r#"{{"time_ms":{NOW_MS},"certificate_expiry_ms":{NOW_MS}}}"#);
+    *vitals(&mut facts, 2) = serde_json::from_str(&json).unwrap();
+    let verdict = judge(&facts);
+    assert_eq!(messages(&verdict), ["Node 2: the certificate has expired."]);
+    assert_eq!(verdict.summary, "3 of 3 nodes are up, but a certificate has expired.");
+}
+
+#[test]
+fn a_disk_is_slow_if_it_is_many_times_and_noticeably_slower_than_a_majority() {
+    let slow = |milliseconds: [u64; 3]| {
+        let mut facts = store(1);
+        for (node, us) in milliseconds.map(|it| Some(it * 1000)).into_iter().enumerate() {
+            vitals(&mut facts, node).flushes = FlushTimes { lowest_us: us, highest_us: us };
+        }
+        Vec::from_iter(judge(&facts).problems.iter().map(|it| (it.kind, it.is_critical, it.node)))
+    };
+    assert_eq!(slow([200, 2, 3]), [(Kind::SlowDisk, false, Some(0))]);
+    assert_eq!(slow([2, 3, 200]), [(Kind::SlowDisk, false, Some(2))]);
+    for times in [[200, 200, 200], [200, 200, 2], [200, 100, 100], [10, 1, 1]] {
+        assert_eq!(slow(times), [], "{times:?}");
+    }
+}
+
+#[test]
+fn a_setting_is_blamed_on_the_minority_if_there_is_one() {
+    let differing = |pairs: &[(usize, u64)]| {
+        let mut facts = store(1);
+        for (node, other) in pairs {
+            let drift = &mut vitals(&mut facts, *node).drift;
+            drift.members.push((*other, vec!["read_mode".to_owned()]));
+            drift.unchanged_ms = 60_000;
+        }
+        messages(&judge(&facts)).join(" ")
+    };
+    assert_eq!(
+        differing(&[(0, 1), (2, 1)]),
+        "The setting `read_mode` of node 1 differs from that of nodes 0, 2."
+    );
+    assert_eq!(differing(&[(0, 1), (1, 2), (2, 0)]), "The setting `read_mode` differs among nodes 0, 1, 2.");
+    assert_eq!(differing(&[(0, 1), (1, 0)]), "The setting `read_mode` differs among nodes 0, 1.");
+}
+
+#[test]
+fn a_peer_port_on_loopback_that_the_peers_reach_is_only_a_remark() {
+    let mut facts = store(1);
+    vitals(&mut facts, 1).drift.loopbacks.push((1, "127.0.1.1:1".parse().unwrap()));
+    let verdict = judge(&facts);
+    assert!(verdict.problems.is_empty() && verdict.remarks[0].contains("loopback address 127.0.1.1:1"));
 }

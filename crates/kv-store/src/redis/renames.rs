@@ -31,6 +31,12 @@ impl Renames {
         self.0.is_empty()
     }
 
+    /// The commands with their new names, which are secrets.
+    #[doc(hidden)]
+    pub fn reveal(&self) -> &[(&'static str, String)] {
+        &self.0
+    }
+
     pub fn meaning(&self, word: &[u8]) -> Meaning {
         let is = |name: &str| !name.is_empty() && word.eq_ignore_ascii_case(name.as_bytes());
         match self.0.iter().find(|(_, new)| is(new)) {

@@ -66,6 +66,7 @@ use kv_listeners::resp::lifecycle::Lifecycle;
 use kv_listeners::resp::rdb_file::RdbFile;
 use kv_node::auth::certificates::Certificates;
 use kv_node::auth::users::{Auth, Exposure, load_password, load_secret};
+use kv_node::drift::DriftCheck;
 use kv_node::error::{NodeError, no_traces};
 use kv_node::forward::barrier::ReadBarrier;
 use kv_node::forward::clients::Clients;
@@ -131,6 +132,7 @@ pub struct Node {
     shards: Arc<Shards>,
     auth: Arc<Auth>,
     certificates: Arc<Certificates>,
+    drift: Arc<DriftCheck>,
     topology: Arc<Topology>,
     inquiries: Arc<Inquiries>,
     auditor: Arc<Auditor>,
@@ -233,7 +235,7 @@ impl Node {
         let shards = Shards::new(&group, Arc::new(gatherer));
         let clerks = ClerkRouter::new(&config, &group, &shards, &forwarder, &dispatcher);
         let auth = Auth::new(&group, &dispatcher, exposure);
-        let certificates = Certificates::new(tls, &config.settings)?;
+        let certificates = Certificates::new(tls, &config, id.0)?;
 
         // The owners of slots.
         let topology = Arc::new(Topology {
@@ -267,6 +269,7 @@ impl Node {
 
         // Reports and upkeep.
         let journal = Journal::new(&group);
+        let drift = DriftCheck::new(&config, addresses.rpc, &peers, &group, &members, &auth);
         let reporter = Arc::new(StatusReporter {
             config: Arc::clone(&config),
             metrics: Arc::clone(&metrics),
@@ -279,6 +282,7 @@ impl Node {
             detector: Arc::clone(&detector),
             auth: Arc::clone(&auth),
             certificates: Arc::clone(&certificates),
+            drift: Arc::clone(&drift),
             inquiries: Arc::clone(&inquiries),
             started: time::now(),
             reported: Default::default(),
@@ -397,6 +401,7 @@ impl Node {
             shards,
             auth,
             certificates,
+            drift,
             topology,
             inquiries,
             auditor,
@@ -430,6 +435,7 @@ impl Node {
         self.detector.start();
         self.in_flight.start();
         self.job_watch.start();
+        self.drift.start();
         self.storage_check.start();
         self.backups.iter().for_each(Backups::start);
         self.archiver.iter().for_each(Archiver::start);

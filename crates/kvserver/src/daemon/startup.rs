@@ -14,6 +14,7 @@ use kv_listeners::listener::Socket;
 use kv_listeners::{http, resp};
 use kv_node::auth::certificates;
 use kv_node::auth::users::load_password;
+use kv_node::drift::DriftService;
 use kv_node::error::NodeError;
 use kv_node::members::Agent;
 use kv_node::storage::directory;
@@ -157,6 +158,7 @@ fn open_rpc(
         .service(proto::KvClientsServer::new(clients))
         .service(proto::KvHistoryServer::new(HistoryService(Arc::clone(&node.dashboard))))
         .service(proto::KvStateServer::new(StateService(Arc::clone(&node.group))))
+        .service(DriftService(Arc::clone(&node.drift)))
         .service(ArchiveService { sharing: Arc::clone(&node.sharing), archiver: node.archiver.clone() })
         .service(proto::KvServer::new(node.service.clone()))
         .service(proto::KvScanServer::new(node.service.clone()))

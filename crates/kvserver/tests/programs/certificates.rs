@@ -1,4 +1,4 @@
-//! Certificates with which no cluster forms: `check`, the start, and SIGHUP.
+//! Certificates that peers or clients reject: `check`, the start, SIGHUP, and the verdict.
 
 use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, date_time_ymd,
@@ -14,9 +14,14 @@ pub(super) struct Files {
 
 impl Files {
     pub(super) fn new() -> Files {
+        Files::with_ca(|_| ())
+    }
+
+    fn with_ca(change: impl FnOnce(&mut CertificateParams)) -> Files {
         let folder = tempfile::tempdir().unwrap();
         let mut params = CertificateParams::new(vec![]).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        change(&mut params);
         let key = KeyPair::generate().unwrap();
         std::fs::write(folder.path().join("ca"), params.self_signed(&key).unwrap().pem()).unwrap();
         Files { folder, issuer: Issuer::new(params, key) }
@@ -76,6 +81,46 @@ fn check_asks_of_a_certificate_only_what_the_peers_do() {
         said.contains("node 2 needs a certificate of its own") && !said.contains("node 1 needs"),
         "{said}"
     );
+}
+
+#[test]
+fn check_and_the_verdict_name_a_ca_that_expires() {
+    let tomorrow = |params: &mut CertificateParams| {
+        params.not_after = (std::time::SystemTime::now() + Duration::from_secs(86_400)).into();
+    };
+    let [good, ending, ended] = [Files::new(), Files::with_ca(tomorrow), Files::with_ca(expired)];
+    for (own, of_clients, named, status, state) in [
+        (&ending, &good, &ending, 0, "expires in"),
+        (&ended, &good, &ended, 1, "has expired"),
+        (&good, &ended, &ended, 1, "has expired"),
+    ] {
+        own.issue(|_| ());
+        let ca = |files: &Files| files.folder.path().join("ca").display().to_string();
+        let fixture =
+            Fixture::new(1, &format!("{}tls_clients=all\ntls_client_ca={}\n", own.keys(), ca(of_clients)));
+        let message = format!("the CA certificate \"rcgen self signed cert\" in {} {state}", ca(named));
+        assert_fails(&fixture.kvserver(&["check"]).output().unwrap(), status, &message);
+        let _node = fixture.start_quietly("0");
+        fixture.wait_until_served();
+        assert_fails(&fixture.kvctl(&["health"]), 4, &message);
+        assert_fails(&fixture.kvctl(&["health", "--json"]), 4, &format!("\"is_critical\":{}", status == 1));
+    }
+}
+
+#[test]
+fn check_and_the_verdict_remark_on_an_address_that_the_certificate_lacks() {
+    let files = Files::new();
+    for (names, is_missing) in [(&["kv.test"][..], true), (&["kv.test", "127.0.0.1"], false)] {
+        let names = CertificateParams::new(Vec::from_iter(names.iter().map(|it| it.to_string()))).unwrap();
+        files.issue(|params| params.subject_alt_names = names.subject_alt_names);
+        let (fixture, _) = Fixture::with_listeners(&(files.keys() + "tls_name=kv.test\n"));
+        let _node = fixture.start_quietly("0");
+        fixture.wait_until_served();
+        for output in [fixture.kvserver(&["check"]).output().unwrap(), fixture.kvctl(&["health"])] {
+            let is_named = text(&output).contains("certificate of node 0 lacks its address 127.0.0.1,");
+            assert!(output.status.success() && is_named == is_missing, "{}", text(&output));
+        }
+    }
 }
 
 /// Waits until the log has this text.

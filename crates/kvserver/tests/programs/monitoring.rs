@@ -134,3 +134,39 @@ fn a_full_cache_is_healthy_until_it_has_nothing_to_evict() {
     let health = fixture.kvctl(&["health"]);
     assert!(text(&health).contains("writes get OOM"), "{}", text(&health));
 }
+
+#[test]
+fn the_critical_alerts_are_those_of_the_critical_problems() {
+    let read = |file| {
+        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file)).unwrap()
+    };
+    let rules = read("monitoring/alerts.yaml");
+    let critical = rules.split("- alert: ").filter(|rule| rule.contains("severity: critical"));
+    let critical: BTreeSet<&str> = critical.filter_map(|rule| rule.lines().next()).collect();
+    let page = read("docs/reference/health.md");
+    let cells = page.lines().filter_map(|row| row.strip_prefix("| `")?.split(" | ").nth(2));
+    let listed: BTreeSet<&str> =
+        cells.flat_map(|cell| cell.split('`')).filter(|it| it.starts_with("Kv")).collect();
+    assert!(critical.len() > 5);
+    assert_eq!(critical, listed);
+}
+
+#[test]
+fn check_warns_of_a_peer_port_on_loopback_among_remote_peers() {
+    let remote = "node1ip=192.0.2.1\n";
+    for (nodes, warned) in [
+        (format!("node0ip=localhost\n{remote}"), true),
+        (format!("node0ip=192.0.2.9\nnode0listen=127.0.1.1\n{remote}"), true),
+        (format!("node0ip=192.0.2.9\nnode0listen=0.0.0.0\n{remote}"), false),
+        ("node0ip=localhost\nnode1ip=127.0.0.2\n".to_owned(), false),
+    ] {
+        let fixture = Fixture::new(1, "");
+        let keys =
+            format!("data={}\nrpc_plaintext=anywhere\nnode0port=1\nnode1port=2\n", fixture.data().display());
+        std::fs::write(fixture.conf(), keys + &nodes).unwrap();
+        let output = fixture.kvserver(&["check"]).output().unwrap();
+        let said = text(&output);
+        assert!(output.status.success() && !said.contains("node 1 would listen"), "{said}");
+        assert_eq!(said.contains("node 0 would listen on the loopback address"), warned, "{said}");
+    }
+}

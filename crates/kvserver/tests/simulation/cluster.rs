@@ -109,10 +109,17 @@ impl Cluster {
 
     /// Starts the node of a stopped machine.
     pub(crate) fn boot(&self, machine: &Machine) {
+        self.boot_with(machine, |_| ());
+    }
+
+    /// As [`Self::boot`], with a change of the configuration.
+    pub(crate) fn boot_with(&self, machine: &Machine, change: impl FnOnce(&mut Config)) {
+        let mut config = self.config(machine);
+        change(&mut config);
         let mut options = Options::default();
         options.joins = machine.id >= self.layout.nodes;
         pace::begin(machine, self.layout.size);
-        machine.start(self.config(machine), options);
+        machine.start(config, options);
     }
 
     /// Makes a stopped machine the only member of its shard, and starts it.

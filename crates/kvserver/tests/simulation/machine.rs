@@ -251,6 +251,14 @@ impl Machine {
         self.ask(sim::verdict)?["verdict"].as_str().map(str::to_owned)
     }
 
+    /// The messages of the problems, and the remarks, of `/verdict`.
+    pub(crate) fn findings(&self) -> (Vec<String>, Vec<String>) {
+        let verdict = self.ask(sim::verdict).unwrap_or_default();
+        let list = |name: &str| verdict[name].as_array().into_iter().flatten();
+        let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
+        (list("problems").map(|it| text(&it["message"])).collect(), list("remarks").map(text).collect())
+    }
+
     /// The sum of the samples of `/metrics` that begin with `name`.
     #[track_caller]
     pub(crate) fn metric(&self, name: &str) -> f64 {

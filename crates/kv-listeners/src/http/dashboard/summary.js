@@ -75,7 +75,7 @@ function diskTile(view) {
   const most = fullest(view, disk);
   if (!most) return tile("Disk", NONE, "", "");
   const free = `${bytes(most.total - most.used)} free on ${nodeLabel(most.member, view)}`;
-  return tile("Disk", percent(most.share), levelOf(view, "disk", "disk_full"), free, most.share);
+  return tile("Disk", percent(most.share), levelOf(view, "disk", "disk_full", "slow_disk"), free, most.share);
 }
 
 // A member that is down still has its backups.

@@ -10,6 +10,7 @@ macro_rules! say {
 
 mod cluster;
 mod command_line;
+mod loopback;
 mod recover;
 mod shards;
 mod single;
@@ -318,7 +319,10 @@ fn check(settings: &SettingArguments) -> Result<(), String> {
     for remark in internal::check_certificates(&config).map_err(|error| error.to_string())? {
         say!("kvserver: note: {remark}");
     }
-    for warning in internal::warnings(&config).map_err(|error| error.to_string())? {
+    let mut warnings = internal::warnings(&config).map_err(|error| error.to_string())?;
+    warnings.extend(internal::certificate_warnings(&config).map_err(|error| error.to_string())?);
+    warnings.extend(loopback::warnings(&config));
+    for warning in warnings {
         say!("kvserver: warning: {warning}");
     }
     print_config(&config);

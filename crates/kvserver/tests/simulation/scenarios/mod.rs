@@ -27,6 +27,7 @@ mod shared_jobs;
 mod slow_links;
 mod stalls;
 mod subscribers;
+mod verdicts;
 mod watches;
 
 use crate::scenario::scenario;

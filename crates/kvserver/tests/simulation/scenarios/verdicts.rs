@@ -1,0 +1,138 @@
+//! A node half works, and the verdict names it.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use fiber_runtime::time;
+use kvserver::config::Password;
+use kvserver::internal::Config;
+
+use super::scenario;
+use crate::cluster::{Cluster, Layout};
+use crate::machine::Machine;
+use crate::simulate::within;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Time for a comparison of the settings, and for the next survey.
+const COMPARISON_TIME: Duration = Duration::from_secs(7);
+
+/// After this time without progress, a rolling change is over.
+const ROLLING_TIME: Duration = Duration::from_secs(60);
+
+fn restart(cluster: &Cluster, machine: &Machine, change: impl FnOnce(&mut Config)) {
+    machine.stop();
+    cluster.boot_with(machine, change);
+}
+
+/// Waits until the node has a problem, and returns the messages of all.
+fn await_problem(machine: &Machine, limit: Duration, message: &str) -> Vec<String> {
+    within(limit, || {
+        let problems = machine.findings().0;
+        if problems.iter().any(|it| it == message) { Ok(problems) } else { Err(format!("{problems:?}")) }
+    })
+}
+
+#[test]
+fn a_rolling_change_is_a_remark_and_a_node_that_misses_it_a_problem() {
+    scenario(Layout::default(), |cluster| {
+        let nodes = cluster.members(0);
+        let change = |config: &mut Config| config.settings.password = Password::new("new");
+        for (node, odd) in
+            [(0, "node 0 differs from that of nodes 1, 2"), (1, "node 2 differs from that of nodes 0, 1")]
+        {
+            restart(cluster, &nodes[node], change);
+            let is_named = || nodes[2].findings().1.concat().contains(&format!("`password` of {odd}"));
+            time::sleep(COMPARISON_TIME);
+            assert!(is_named(), "{:?}", nodes[2].findings());
+            time::sleep(ROLLING_TIME * 3 / 4 - COMPARISON_TIME);
+            assert_eq!(nodes[2].findings().0, [""; 0]);
+        }
+        let message = "The setting `password` of node 2 differs from that of nodes 0, 1.";
+        assert_eq!(await_problem(&nodes[0], ROLLING_TIME / 4 + COMPARISON_TIME, message), [message]);
+        assert_eq!(nodes[2].metric("kv_config_differing_nodes{key=\"password\"}"), 2.0);
+
+        restart(cluster, &nodes[2], change);
+        time::sleep(COMPARISON_TIME);
+        assert_eq!(nodes[0].verdict().unwrap(), "healthy");
+        assert!(nodes.iter().all(|node| node.metric("kv_config_differing_nodes") == 0.0));
+    });
+}
+
+#[test]
+fn a_node_that_a_wrong_or_missing_secret_locks_out_is_named_by_the_others() {
+    for secret in ["another", ""] {
+        scenario(
+            Layout { settings: "cluster_secret=common".to_owned(), ..Layout::default() },
+            move |cluster| {
+                let nodes = cluster.members(0);
+                restart(cluster, &nodes[2], |config| {
+                    config.settings.cluster_secret = secret.parse().unwrap()
+                });
+                let message = "The setting `cluster_secret` of node 2 differs from that of nodes 0, 1.";
+                time::sleep(ROLLING_TIME);
+                await_problem(&nodes[0], 2 * COMPARISON_TIME, message);
+            },
+        );
+    }
+}
+
+#[test]
+fn a_shard_may_have_its_own_memory_limit_but_not_its_own_password() {
+    scenario(Layout { shards: 2, nodes: 1, ..Layout::default() }, |cluster| {
+        restart(cluster, &cluster.members(1)[0], |config| {
+            config.settings.max_memory = 1 << 30;
+            config.settings.password = Password::new("new");
+        });
+        let message = "Shard 1: the setting `password` differs from that of shard 0.";
+        time::sleep(ROLLING_TIME);
+        assert_eq!(await_problem(&cluster.leader(0), 2 * COMPARISON_TIME, message), [message]);
+    });
+}
+
+#[test]
+fn the_peers_of_a_node_that_listens_on_loopback_say_why_it_is_down() {
+    scenario(Layout::default(), |cluster| {
+        let nodes = cluster.members(0);
+        let hide = |config: &mut Config| {
+            let own = config.nodes.get_mut(&2).unwrap();
+            own.rpc.set_ip(Ipv4Addr::LOCALHOST.into());
+        };
+        restart(cluster, &nodes[2], hide);
+        let message = "Node 2 listens on the loopback address 127.0.0.1:21920, which its peers on other machines do \
+            not reach. Set node2listen.";
+        for node in &nodes {
+            await_problem(node, COMPARISON_TIME, message);
+            assert_eq!(node.metric("kv_config_loopback_members"), 1.0);
+        }
+    });
+}
+
+#[test]
+fn a_disk_is_named_while_it_alone_stays_slow() {
+    scenario(Layout { settings: "election_ms=1000".to_owned(), ..Layout::default() }, |cluster| {
+        let mut client = cluster.leader(0).connect();
+        let slow = &cluster.followers(0)[0];
+        // Returns the problems of each second.
+        let mut write_for = |seconds| {
+            Vec::from_iter((0..seconds).map(|_| {
+                let end = time::now() + SECOND;
+                assert_eq!(client.call("INCR k").error_code(), None);
+                time::sleep_until(end);
+                slow.findings().0
+            }))
+        };
+        let throttle = |machine: &Machine| machine.disk().set_sync_latency(SECOND / 5, SECOND / 5);
+
+        throttle(slow);
+        assert_eq!(write_for(8).concat(), [""; 0], "a moment does not count");
+        let problems = write_for(17).pop().unwrap();
+        let is_named = |text: &String| text.starts_with(&format!("The disk of node {} is slow", slow.id));
+        assert!(problems.len() == 1 && is_named(&problems[0]), "{problems:?}");
+        slow.repair_disk();
+        assert_eq!(write_for(11).pop().unwrap(), [""; 0]);
+
+        cluster.members(0).iter().for_each(|machine| throttle(machine));
+        assert_eq!(write_for(30).concat(), [""; 0], "all disks are slow");
+    });
+}
