@@ -13,7 +13,8 @@
 //! - [`reactor`]: waits for descriptors. [`timer`]: waits for deadlines. [`clock`]: what time it
 //!   is.
 //! - [`waiter`]: waits of a fiber or a thread, for locks and channels.
-//! - [`blocking`]: threads for calls that would block a worker.
+//! - [`blocking`]: threads for calls that would block a worker. [`lookups`]: the name lookups in
+//!   progress.
 //! - [`host`], [`network`]: the machines of a simulation, and TCP between them.
 //! - [`config`]: the settings of a runtime. [`cache`]: hints for the processor.
 #![cfg_attr(
@@ -27,6 +28,7 @@ pub(crate) mod clock;
 pub(crate) mod config;
 pub(crate) mod fiber;
 pub(crate) mod host;
+pub(crate) mod lookups;
 pub(crate) mod network;
 pub(crate) mod reactor;
 pub(crate) mod scheduler;

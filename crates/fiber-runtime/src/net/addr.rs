@@ -4,7 +4,6 @@ use std::io;
 use std::net::{self, IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 
 use super::dns::look_up;
-use super::simulated;
 
 /// Types that can be turned into socket addresses: those of [`std::net::ToSocketAddrs`].
 ///
@@ -44,9 +43,13 @@ impl ToSocketAddrs for [SocketAddr] {
 
 impl ToSocketAddrs for str {
     fn to_socket_addrs(&self) -> io::Result<Vec<SocketAddr>> {
-        match self.parse() {
-            Ok(address) => Ok(vec![address]),
-            Err(_) => simulated::look_up_text(self).unwrap_or_else(|| look_up(self.to_owned())),
+        if let Ok(address) = self.parse() {
+            return Ok(vec![address]);
+        }
+        match self.rsplit_once(':').map(|(host, port)| (host, port.parse())) {
+            Some((host, Ok(port))) => look_up(host, port),
+            // `std` refuses text of another form before it asks the system's resolver.
+            _ => net::ToSocketAddrs::to_socket_addrs(self).map(Iterator::collect),
         }
     }
 }
@@ -61,9 +64,7 @@ impl ToSocketAddrs for (&str, u16) {
     fn to_socket_addrs(&self) -> io::Result<Vec<SocketAddr>> {
         match self.0.parse::<IpAddr>() {
             Ok(ip) => Ok(vec![SocketAddr::new(ip, self.1)]),
-            Err(_) => {
-                simulated::look_up(self.0, self.1).unwrap_or_else(|| look_up((self.0.to_owned(), self.1)))
-            }
+            Err(_) => look_up(self.0, self.1),
         }
     }
 }

@@ -1,31 +1,35 @@
 //! Names to addresses. `getaddrinfo` takes as long as the name server likes and cannot be
 //! interrupted, so it runs on the blocking pool, under a fiber of its own, so the calling fiber may
-//! stop waiting.
+//! stop waiting. Callers share the lookups of a name: see [`crate::engine::lookups`].
 
 use std::io;
 use std::net::{self, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
 use super::op::Stop;
+use super::simulated;
 use crate::engine::blocking::offload_lookup;
 use crate::engine::fiber::cancel::{self, Shield};
 use crate::engine::fiber::unwinding;
 use crate::engine::fiber::with_deadline;
+use crate::engine::lookups::{Answer, Asked, Lookups, Waited};
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::waiter::{self, Waiter, Woken};
 use crate::spawning::FiberBuilder;
 use crate::spin::Spin;
-
-type Answer = io::Result<Vec<SocketAddr>>;
+use crate::time;
 
 /// The addresses of `host`, each with `port`, in the order in which they should be tried. The
 /// system's resolver is asked on the blocking pool; in a plain thread, here.
 ///
+/// The fibers of a runtime share one lookup of a name at a time, and so do all plain threads. The
+/// answer of a lookup that took a second or more is reused for as long as it took.
+///
 /// # Errors
 /// The name is not known, or the lookup failed. In a fiber whose deadline passes
 /// ([`crate::with_deadline`]) or that is cancelled this ends early; the lookup itself goes on in
-/// the pool, and its result is dropped.
+/// the pool, and its answer serves the next caller within a minute.
 pub fn lookup(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     super::ToSocketAddrs::to_socket_addrs(&(host, port))
 }
@@ -81,13 +85,55 @@ impl<F, T> Drop for Answering<F, T> {
 }
 
 /// Looks a name up without holding the worker, and for no longer than the fiber may wait.
-pub(super) fn look_up(name: impl net::ToSocketAddrs + Send + 'static) -> Answer {
-    let find = move || net::ToSocketAddrs::to_socket_addrs(&name).map(Iterator::collect);
-    let interruptible = crate::engine::fiber::in_fiber() && !unwinding::keeps_worker();
-    if !interruptible || Worker::with_current(|worker| worker.sim().is_some()) == Some(true) {
-        return offload_lookup(find);
+pub(super) fn look_up(host: &str, port: u16) -> Answer {
+    // A fiber that keeps its worker cannot wait for the lookup of another fiber.
+    let keeps_worker = crate::engine::fiber::in_fiber() && unwinding::keeps_worker();
+    let is_instant = simulated::lookup_time().is_some_and(|delay| delay.is_zero());
+    let mut addresses = if keeps_worker || is_instant { resolve(host)? } else { share(host)? };
+    addresses.iter_mut().for_each(|address| address.set_port(port));
+    Ok(addresses)
+}
+
+/// Waits for the lookup of `host`, and starts one if none runs.
+fn share(host: &str) -> Answer {
+    static OF_THREADS: LazyLock<Arc<Lookups>> = LazyLock::new(Arc::default);
+
+    let of_fibers = Worker::with_current_fiber(|worker, fiber| match worker.sim() {
+        Some(sim) => sim.with_network(|network| Arc::clone(&network.resolver(fiber.host()).lookups)),
+        None => Arc::clone(&worker.shared().lookups),
+    });
+    let lookups = of_fibers.as_ref().unwrap_or_else(|| &*OF_THREADS);
+    loop {
+        let running = match lookups.ask(host) {
+            Asked::Kept(addresses) => return Ok(addresses),
+            Asked::Running(running) => running,
+            Asked::First(running, question) if of_fibers.is_none() => {
+                question.answer(resolve);
+                running
+            }
+            Asked::First(running, question) => {
+                let delay = simulated::lookup_time();
+                leave_if_late(move || {
+                    if let Some(delay) = delay {
+                        time::sleep(delay);
+                    }
+                    question.answer(resolve);
+                })?;
+                running
+            }
+        };
+        match lookups.wait(host, &running) {
+            Waited::Answered(answer) => return answer,
+            Waited::Dropped => {}
+            Waited::Interrupted => return Err(cancel::stop_of_call().unwrap_or(Stop::TimedOut).into()),
+        }
     }
-    leave_if_late(find)?
+}
+
+/// Asks the simulation or the system's resolver, on this thread.
+fn resolve(host: &str) -> Answer {
+    simulated::look_up(host)
+        .unwrap_or_else(|| net::ToSocketAddrs::to_socket_addrs(&(host, 0)).map(Iterator::collect))
 }
 
 /// Makes the call of a lookup whose fiber was cancelled before it could, because the runtime stops.
@@ -108,7 +154,7 @@ where
 
 /// Runs a lookup on the blocking pool, under a fiber of its own. The calling fiber waits until the
 /// answer is there, until it is cancelled, or until the deadline of a scope. If it leaves, the
-/// lookup goes on if it has begun, and its answer is dropped.
+/// lookup goes on if it has begun, and the result of `find` is dropped.
 ///
 /// # Errors
 /// Why the fiber has left: `ECANCELED` or `TimedOut`.

@@ -5,7 +5,7 @@ use std::fmt;
 use std::io::{self, IoSlice, IoSliceMut, Read};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::BorrowedFd;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libc::c_int;
 use socket2::Domain;
@@ -250,19 +250,17 @@ fn wait(
     }
 }
 
-/// Looks a name up among the simulation's hosts. Returns `None` outside a simulation.
-pub(super) fn look_up(name: &str, port: u16) -> Option<io::Result<Vec<SocketAddr>>> {
-    SimState::with_current(|_, sim| match sim.with_network(|network| network.look_up(name)) {
-        Some(ip) => Ok(vec![SocketAddr::new(ip, port)]),
-        None => Err(io::Error::other(format!("the simulation has no host named {name:?}"))),
-    })
+/// Returns how long a lookup takes on the caller's host, and `None` outside a simulation.
+pub(super) fn lookup_time() -> Option<Duration> {
+    SimState::with_current(|worker, sim| sim.with_network(|it| it.resolver(worker.current_host()).delay))
 }
 
-/// As [`look_up`], for `name:port`.
-pub(super) fn look_up_text(text: &str) -> Option<io::Result<Vec<SocketAddr>>> {
-    // Text of another form is refused by `std`, before it asks the system's resolver.
-    let (name, port) = text.rsplit_once(':')?;
-    look_up(name, port.parse().ok()?)
+/// Looks a name up among the simulation's hosts, at once. Returns `None` outside a simulation.
+pub(super) fn look_up(name: &str) -> Option<io::Result<Vec<SocketAddr>>> {
+    SimState::with_current(|_, sim| match sim.with_network(|network| network.look_up(name)) {
+        Some(ip) => Ok(vec![SocketAddr::new(ip, 0)]),
+        None => Err(io::Error::other(format!("the simulation has no host named {name:?}"))),
+    })
 }
 
 /// Fails in a simulation, which has no sockets of this kind.

@@ -60,6 +60,12 @@ pub fn set_splits(splits: bool) {
     with_network(|network| network.splits = splits);
 }
 
+/// Sets how long each lookup of a name takes on `host`, as when its first name server is down. It
+/// applies to lookups that begin from now on, also after a restart of the host. Default: zero.
+pub fn set_lookup_time(host: &Host, time: Duration) {
+    with_network(|network| network.resolver(host.id()).delay = time);
+}
+
 /// Cuts one direction between two hosts, in silence. Bytes are held, as by retransmission, and
 /// arrive at [`heal`]. Connects time out, whichever of the two hosts begins them.
 pub fn cut(from: &Host, to: &Host) {

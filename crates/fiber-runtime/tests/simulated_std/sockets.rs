@@ -149,6 +149,17 @@ fn poll_reports_each_state() {
 }
 
 #[test]
+fn a_lookup_takes_the_lookup_time_of_its_host() {
+    check(|| {
+        let client = Host::new("client");
+        network::set_lookup_time(&client, 5 * SECOND);
+        let began = fiber_runtime::time::now();
+        assert!(client.spawn(|| "client:80".to_socket_addrs().is_ok()).join().unwrap());
+        assert_eq!((fiber_runtime::time::now() - began).as_secs(), 5);
+    });
+}
+
+#[test]
 fn connects_meet_names_refusals_and_cuts() {
     check(|| {
         let [server, client] = ["server", "client"].map(Host::new);

@@ -11,6 +11,13 @@ pub(crate) mod statics;
 pub(crate) mod sync;
 pub(crate) mod waiter;
 
+pub(crate) mod lookups {
+    //! Name lookups, of which no model has any.
+
+    #[derive(Default)]
+    pub(crate) struct Lookups;
+}
+
 pub(crate) mod config {
     //! Settings.
 

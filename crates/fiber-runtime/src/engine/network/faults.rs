@@ -74,6 +74,7 @@ impl Network {
 
     pub(crate) fn boot(&mut self, host: HostId) {
         self.interfaces[host].is_up = true;
+        self.resolver(host).lookups = std::sync::Arc::default();
         self.retransmit();
     }
 

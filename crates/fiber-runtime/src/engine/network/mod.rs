@@ -27,6 +27,8 @@ mod status;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
+use std::time::Duration;
 
 use slab::Slab;
 
@@ -35,6 +37,7 @@ use self::packets::{Event, Packet};
 use self::ports::Claim;
 use self::socket::{Socket, SocketId};
 use super::host::HostId;
+use super::lookups::Lookups;
 use crate::random::Random;
 
 /// The address of the default host. The others follow it.
@@ -80,6 +83,16 @@ struct Interface {
     bound: Vec<(SocketAddr, SocketId)>,
     orphans: Orphans,
     next_port: u16,
+    resolver: Resolver,
+}
+
+/// How a host looks up names.
+#[derive(Default)]
+pub(crate) struct Resolver {
+    /// How long its name server takes for an answer.
+    pub(crate) delay: Duration,
+    /// The lookups of the host's current process.
+    pub(crate) lookups: Arc<Lookups>,
 }
 
 impl Network {
@@ -108,8 +121,13 @@ impl Network {
             bound: Vec::new(),
             orphans: Orphans::default(),
             next_port,
+            resolver: Resolver::default(),
         });
         self.interfaces.len() - 1
+    }
+
+    pub(crate) fn resolver(&mut self, host: HostId) -> &mut Resolver {
+        &mut self.interfaces[host].resolver
     }
 
     /// Returns the address of the newest host with this name.

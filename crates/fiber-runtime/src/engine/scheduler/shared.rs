@@ -12,6 +12,7 @@ use crate::engine::blocking::Pool;
 use crate::engine::config::Config;
 use crate::engine::fiber::Placement;
 use crate::engine::fiber::header::Unstarted;
+use crate::engine::lookups::Lookups;
 use crate::engine::stack::marks::Probe;
 use crate::metrics::{Metrics, WorkerMetrics};
 use crate::primitive::deque::{Injector, Steal, Stealer, Worker};
@@ -45,6 +46,7 @@ pub(crate) struct Shared {
     gate: AtomicUsize,
     spawned_outside: AtomicU64,
     pub(crate) pool: Pool,
+    pub(crate) lookups: Arc<Lookups>,
     /// Measures how deep stacks are used, if that was asked for.
     pub(crate) probe: Option<Probe>,
     /// On the thread of a dedicated fiber: the runtime that the program knows.
@@ -77,6 +79,7 @@ impl Shared {
             gate: AtomicUsize::new(0),
             spawned_outside: AtomicU64::new(0),
             pool,
+            lookups: Arc::default(),
             probe,
             outer: None,
         }

@@ -60,6 +60,10 @@ pub(super) unsafe fn write(value: SocketAddr, address: *mut sockaddr, length: *m
 pub(crate) unsafe fn look_up(name: *const libc::c_char) -> Option<std::ffi::CString> {
     // SAFETY: the caller's promise.
     let name = unsafe { std::ffi::CStr::from_ptr(name) }.to_str().ok()?;
+    let delay = super::with_active(|sim, fiber| sim.with_network(|it| it.resolver(fiber.host()).delay))?;
+    if !delay.is_zero() {
+        crate::engine::fiber::sleep::sleep_until(crate::engine::clock::now() + delay, false).ok()?;
+    }
     let ip = super::with_active(|sim, _| sim.with_network(|network| network.look_up(name)))??;
     std::ffi::CString::new(ip.to_string()).ok()
 }

@@ -3,6 +3,7 @@
 mod closing;
 mod differential;
 mod hosts;
+mod lookups;
 mod network;
 mod scenarios;
 mod sockets;
