@@ -40,6 +40,8 @@ pub(crate) enum Disconnect {
     WentAway(Status),
     #[error("the peer has another address now")]
     Moved,
+    #[error("the peer went away, and {0} newer connections of the channel drain, too")]
+    Displaced(usize),
     #[error("closed by this side")]
     Closed,
     #[error("its fiber has ended, as all do when their runtime stops")]

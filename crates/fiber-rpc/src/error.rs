@@ -83,7 +83,7 @@ pub enum NotSent {
         /// What ended the last connection or attempt.
         cause: Arc<str>,
     },
-    /// The server announced that it is going away; the channel will reconnect when it has closed.
+    /// The server announced that it is going away, and the channel has no new connection yet.
     #[error("the server is shutting down")]
     GoingAway,
     /// The deadline passed while the call waited for a connection or for room.

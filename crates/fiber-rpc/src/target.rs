@@ -11,8 +11,10 @@ const MAX_HOST_BYTES: usize = 254;
 
 /// One or more places of the same peer, each `host:port` with a name or an IP address.
 ///
-/// At each reconnect a channel tries the places in order, and looks up their names again. For
-/// several peers that share the load, use [`Balanced::to`](crate::Balanced::to). Cheap to clone.
+/// At each reconnect a channel tries the places in order, and looks up their names again. If a
+/// lookup takes more than 250 ms, the channel tries the name's previous addresses and the other
+/// places meanwhile. For several peers that share the load, use
+/// [`Balanced::to`](crate::Balanced::to). Cheap to clone.
 ///
 /// ```
 /// use fiber_rpc::Target;
@@ -143,7 +145,8 @@ impl Place {
         is_name(host).then(|| Place::Name { host: host.into(), port })
     }
 
-    fn address(&self) -> Option<SocketAddr> {
+    /// The address, unless the place needs a lookup.
+    pub(crate) fn address(&self) -> Option<SocketAddr> {
         match self {
             Place::Address(address) | Place::Resolved { address, .. } => Some(*address),
             Place::Name { .. } => None,

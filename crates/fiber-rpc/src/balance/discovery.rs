@@ -12,7 +12,7 @@ use fiber_runtime::{FiberBuilder, Handle, time};
 use super::outlier::Record;
 use super::{BalanceConfig, Balanced, Inner};
 use crate::call::{Caller, Readiness};
-use crate::channel::names::{self, Addresses, Names};
+use crate::channel::names::Names;
 use crate::channel::{Channel, ChannelConfig};
 use crate::target::{Place, Target};
 
@@ -25,12 +25,13 @@ const URGENT_REFRESH: Duration = Duration::from_secs(1);
 
 impl Balanced<Channel> {
     /// Balances over all addresses of all places of `target`, such as the pods of a headless
-    /// service in Kubernetes. Waits for the first lookup, but not for a connection.
+    /// service in Kubernetes. Waits until a name has an address or all lookups have failed, but not
+    /// for a connection.
     ///
     /// The names are looked up again every 10 s, or as [`Target::refresh_every`] says, and every
     /// second while a peer is not connected. A new address is [added](Self::add). An address that
-    /// has gone is [removed](Self::remove), and its calls in flight continue. If a lookup fails,
-    /// the last answer counts. Until there is one, calls fail with
+    /// has gone is [removed](Self::remove), and its calls in flight continue. While a lookup
+    /// fails or is in progress, the last answer counts. Until there is one, calls fail with
     /// [`NotSent::NoPeers`](crate::NotSent::NoPeers).
     ///
     /// With TLS, the certificate of each peer must contain the host name.
@@ -50,7 +51,7 @@ impl Balanced<Channel> {
         let builder = FiberBuilder::new().name(format!("rpc lookups of {target}"));
         let balanced = Balanced::new([], config);
         let mut discovery = Discovery::new(target, channel);
-        discovery.refresh(&balanced, names::look_up);
+        discovery.begin(&balanced);
         let (running, end) = oneshot::channel();
         balanced.inner.state.lock(|state| state.discovery = Some(running));
         let inner = Arc::downgrade(&balanced.inner);
@@ -72,6 +73,19 @@ impl Discovery {
         Discovery { target, channel, names: Names::default(), known: BTreeSet::new() }
     }
 
+    /// Finds the first peers.
+    fn begin(&mut self, balanced: &Balanced) {
+        self.names.refresh(&self.target);
+        loop {
+            self.names.wait(&self.target, time::now() + URGENT_REFRESH);
+            let is_complete = !self.names.awaits_first_answer(&self.target);
+            self.update(balanced);
+            if is_complete || !self.known.is_empty() {
+                return;
+            }
+        }
+    }
+
     /// Body of the fiber. It ends when the balancer is dropped.
     fn run(mut self, inner: &Weak<Inner<Channel>>, end: &oneshot::Receiver<()>) {
         let interval = self.target.refresh().unwrap_or(REFRESH).max(MIN_REFRESH);
@@ -83,22 +97,27 @@ impl Discovery {
             let is_urgent = self.known.is_empty()
                 || balanced.list().iter().any(|peer| peer.caller.readiness() != Readiness::Ready);
             if is_urgent || time::now() - refreshed >= interval {
-                self.refresh(&balanced, names::look_up);
+                self.names.refresh(&self.target);
                 refreshed = time::now();
             }
+            self.update(&balanced);
         }
     }
 
-    /// Looks up all places. Adds peers before it removes any, so that a call always finds one.
-    fn refresh(&mut self, balanced: &Balanced, look_up: impl Fn(&Place, Duration) -> Addresses) {
+    /// Takes the newest answers for all places.
+    fn update(&mut self, balanced: &Balanced) {
         let mut found = BTreeMap::new();
         for place in self.target.places() {
-            let answer = look_up(place, self.channel.connect_timeout);
             // `Names` logs a failure.
-            for address in self.names.addresses(place, answer).unwrap_or_default() {
-                found.entry(address).or_insert(place);
+            for address in self.names.addresses(place).and_then(Result::ok).unwrap_or_default() {
+                found.entry(address).or_insert_with(|| place.clone());
             }
         }
+        self.set_peers(balanced, found);
+    }
+
+    /// Adds peers before it removes any, so that a call always finds one.
+    fn set_peers(&mut self, balanced: &Balanced, found: BTreeMap<SocketAddr, Place>) {
         for (&address, place) in found.iter().filter(|(address, _)| !self.known.contains(address)) {
             let record = if self.known.is_empty() { Record::new() } else { Record::starting(time::now()) };
             balanced.insert(address, Channel::to(place.at(address), self.channel.clone()), record);
@@ -122,15 +141,15 @@ mod tests {
             let address = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
             let balanced = Balanced::channels([address(9)], ChannelConfig::lan(), BalanceConfig::default());
             let mut discovery = Discovery::new("db:7".parse().unwrap(), ChannelConfig::lan());
-            let mut peers_after = |answer: Option<[u16; 2]>| {
-                let addresses = answer.map(|ports| ports.map(address).to_vec());
-                discovery.refresh(&balanced, |_, _| addresses.clone().ok_or(std::io::Error::other("down")));
+            let mut peers_after = |ports: &[u16]| {
+                let found = ports.iter().map(|&port| (address(port), Place::Address(address(port))));
+                discovery.set_peers(&balanced, found.collect());
                 balanced.peers().iter().map(|peer| peer.address.port()).collect::<Vec<_>>()
             };
-            assert_eq!(peers_after(None), [9]);
-            assert_eq!(peers_after(Some([2, 3])), [9, 2, 3]);
-            assert_eq!(peers_after(None), [9, 2, 3]);
-            assert_eq!(peers_after(Some([1, 3])), [9, 3, 1]);
+            assert_eq!(peers_after(&[]), [9]);
+            assert_eq!(peers_after(&[2, 3]), [9, 2, 3]);
+            assert_eq!(peers_after(&[2, 3]), [9, 2, 3]);
+            assert_eq!(peers_after(&[1, 3]), [9, 3, 1]);
         });
     }
 }

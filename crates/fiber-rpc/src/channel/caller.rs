@@ -70,7 +70,7 @@ pub enum Readiness {
     Ready,
     /// It waits for a connection that is being made, or that it would start.
     Connecting,
-    /// It fails at once: the peer is disconnected or going away, or the caller was closed.
+    /// It fails at once: the peer is disconnected, or the caller was closed.
     Unavailable,
 }
 

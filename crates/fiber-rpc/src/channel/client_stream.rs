@@ -1,21 +1,21 @@
 //! The client's end of a stream.
+//!
+//! A stream may race with the go-away of its connection, and the server then refuses it. So a young
+//! stream keeps what it has sent. The half that first sees the refusal opens the stream again on
+//! the next connection, and replays those messages. That happens once.
 
 use std::any::Any;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use bytes::Bytes;
-use fiber_runtime::sync::Spin;
+use fiber_runtime::sync::{Mutex, Spin};
 
-use super::call_table::{GaveUp, StreamCall, Unsent};
-use super::session::{Connection, Outbound};
+use super::stream_attempt::{Attempt, Item};
 use super::{Counters, Failure, Shared};
-use crate::compress::Compression;
-use crate::error::{CallError, NotSent, Unknown};
-use crate::flow::{Received, Spent, StreamCore};
+use crate::error::{CallError, Unknown};
 use crate::frame::credit::cost;
-use crate::message::Message;
 use crate::metadata::Metadata;
 use crate::request::Request;
 use crate::traffic::Traffic;
@@ -51,16 +51,29 @@ pub struct StreamReceiver {
 /// The common state of both halves.
 struct OpenStream {
     shared: Arc<Shared>,
-    connection: Arc<Connection>,
-    id: u64,
-    call: Arc<StreamCall>,
-    deadline: Instant,
-    compression: Compression,
+    first: Attempt,
+    /// Replaces `first` after a go-away, when the replay is complete.
+    second: OnceLock<Attempt>,
+    /// `None` once the stream cannot be opened again.
+    replay: Spin<Option<Replay>>,
+    /// Held during the replay, so that the other half waits for `second`.
+    replaying: Mutex<()>,
+    /// A half was dropped before the end.
+    is_abandoned: AtomicBool,
     /// Values that are dropped when the stream has ended.
     kept: Spin<Vec<Box<dyn Any + Send>>>,
     traffic: Traffic,
     /// Callbacks that get the outcome of the stream.
     observers: Spin<Vec<Observer>>,
+}
+
+/// What a second attempt has to send.
+struct Replay {
+    request: Request,
+    items: Vec<Item>,
+    /// What is left of the server's first window. A message beyond it is not kept: it is written
+    /// only when the server grants more, and then the server has accepted the stream.
+    credit: u64,
 }
 
 type Observer = Box<dyn FnOnce(&StreamEnd) + Send>;
@@ -103,7 +116,11 @@ impl StreamSender {
     /// How the call ended, if it has. After [`Unknown::MessageTooLarge`] only the message is lost
     /// and the call goes on; every other error is the end of the call.
     pub fn send(&self, payload: impl Into<Bytes>) -> Result<(), CallError> {
-        self.open.send(payload.into())
+        let payload = payload.into();
+        let bytes = payload.len();
+        self.open.write(&Item::Message(payload))?;
+        self.open.traffic.sent(bytes);
+        Ok(())
     }
 
     /// Ends the messages of this side. The server may still send its own.
@@ -112,12 +129,12 @@ impl StreamSender {
     /// How the call ended if it did before.
     pub fn finish(mut self) -> Result<(), CallError> {
         self.finished = true;
-        self.open.queue(Outbound::End(self.open.id), 0)
+        self.open.write(&Item::End)
     }
 
     /// The address of the server.
     pub fn peer(&self) -> std::net::SocketAddr {
-        self.open.connection.peer
+        self.open.attempt().connection.peer
     }
 }
 
@@ -148,17 +165,21 @@ impl StreamReceiver {
     /// Waits until [`recv`](StreamReceiver::recv) would not wait. Returns false at `until`; the
     /// call then goes on.
     pub fn wait_until(&self, until: Instant) -> bool {
-        self.open.call.core.wait_readable(until.min(self.open.deadline)) || until >= self.open.deadline
+        let attempt = self.open.attempt();
+        if !attempt.call.core.wait_readable(until.min(attempt.deadline)) {
+            return until >= attempt.deadline;
+        }
+        self.open.replace(attempt).is_none() || self.wait_until(until)
     }
 
     /// The metadata that the server sent with the end of the call; empty before.
     pub fn trailers(&self) -> Metadata {
-        self.open.call.trailers.lock(|trailers| trailers.clone())
+        self.open.attempt().call.trailers.lock(|trailers| trailers.clone())
     }
 
     /// The address of the server.
     pub fn peer(&self) -> std::net::SocketAddr {
-        self.open.connection.peer
+        self.open.attempt().connection.peer
     }
 }
 
@@ -167,8 +188,9 @@ impl Drop for StreamReceiver {
         if !self.ended {
             self.open.abandon();
         }
-        let (held, _) = self.open.call.core.close();
-        self.open.connection.return_credit(held);
+        let attempt = self.open.attempt();
+        let (held, _) = attempt.call.core.close();
+        attempt.connection.return_credit(held);
     }
 }
 
@@ -177,163 +199,114 @@ impl Shared {
     pub(super) fn open(self: &Arc<Shared>, request: Request) -> Result<ClientStream, Failure> {
         Counters::add(&self.counters.calls);
         let request = Request { payload: Bytes::new(), ..request };
-        let deadline = request.options.deadline;
-        let connection = self.ready(&request)?;
-        let compression = self.compression(&connection, &request);
-        let core = StreamCore::new(self.config.windows.stream, connection.server.windows.stream);
-        let call = Arc::new(StreamCall { core, trailers: Spin::new(Metadata::new()) });
-        let message = Message { compression: compression.to_wire(), ..Message::default() };
-        let unsent = Unsent { request, message, stream: true };
-        let size = unsent.size();
-        let id = connection.calls.open_stream(&call).map_err(|refused| self.refused(refused))?;
+        let first = Attempt::begin(self, &request)?;
+        let credit = first.connection.server.windows.stream;
+        // The server's window must not decide how much memory a stream takes here.
+        let is_bounded = credit <= self.config.outbox_bytes as u64;
+        let replay = is_bounded.then(|| Replay { request, items: Vec::new(), credit });
         self.in_call.fetch_add(1, Ordering::Relaxed);
-        let kept = Spin::new(Vec::new());
         let open = Arc::new(OpenStream {
             shared: Arc::clone(self),
-            connection,
-            id,
-            call,
-            deadline,
-            compression,
-            kept,
+            first,
+            second: OnceLock::new(),
+            replay: Spin::new(replay),
+            replaying: Mutex::new(()),
+            is_abandoned: AtomicBool::new(false),
+            kept: Spin::new(Vec::new()),
             traffic: Traffic::default(),
             observers: Spin::new(Vec::new()),
         });
-        // From here on the two halves end the call.
         let receiver = StreamReceiver { open: Arc::clone(&open), ended: false };
-        let sender = StreamSender { open: Arc::clone(&open), finished: false };
-        open.queue(Outbound::Call(id, unsent), size).map_err(Failure::Whole)?;
-        Ok(ClientStream { sender, receiver })
+        Ok(ClientStream { sender: StreamSender { open, finished: false }, receiver })
     }
 }
 
 impl OpenStream {
-    fn send(&self, payload: Bytes) -> Result<(), CallError> {
-        let limit = self.connection.server.max_message.min(self.shared.config.frame.max_payload);
-        if payload.len() > limit {
-            return Err(self.unknown(Unknown::MessageTooLarge { size: payload.len(), limit }));
+    fn attempt(&self) -> &Attempt {
+        self.second.get().unwrap_or(&self.first)
+    }
+
+    fn write(&self, item: &Item) -> Result<(), CallError> {
+        // Read first: if the item is then kept, no replay has begun, and this is the first attempt.
+        let attempt = self.attempt();
+        attempt.check_size(item)?;
+        let is_kept = self.keep_for_replay(item);
+        match attempt.write(item) {
+            Ok(()) if is_kept => {}
+            Ok(()) => self.end_replay(),
+            Err(error) if self.replace(attempt).is_none() => return Err(error),
+            Err(_) if is_kept => {}
+            Err(_) => return self.write(item),
         }
-        let bytes = payload.len();
-        let message = Message::packed(payload, self.compression);
-        let cost = cost(message.payload.len());
-        // Waits for room before it spends credit: a message whose credit is spent must be sent.
-        let size = message.payload.len() + 32;
-        if !self.connection.outbox().wait_room(size, Some(self.deadline)) {
-            return Err(self.time_is_up());
-        }
-        match self.call.core.spend(cost, Some(self.deadline)) {
-            Spent::Paid => {}
-            Spent::Finished => return Err(self.unknown(Unknown::StreamEnded)),
-            Spent::Failed(error) => return Err(error),
-            Spent::TimedOut => return Err(self.time_is_up()),
-        }
-        if !self.connection.flow.spend(cost, Some(self.deadline)) {
-            return Err(self.time_is_up());
-        }
-        self.push(Outbound::Message(self.id, message), size)?;
-        self.traffic.sent(bytes);
         Ok(())
     }
 
-    /// Puts an item into the outbox as soon as there is room.
-    fn queue(&self, item: Outbound, size: usize) -> Result<(), CallError> {
-        if !self.connection.outbox().wait_room(size, Some(self.deadline)) {
-            return Err(self.time_is_up());
-        }
-        self.push(item, size)
+    /// Returns whether a replay includes `item`.
+    fn keep_for_replay(&self, item: &Item) -> bool {
+        self.replay.lock(|replay| {
+            let Some(replay) = replay else { return false };
+            if let Item::Message(payload) = item {
+                if replay.credit == 0 {
+                    return false;
+                }
+                replay.credit = replay.credit.saturating_sub(cost(payload.len()));
+            }
+            replay.items.push(item.clone());
+            true
+        })
     }
 
-    fn push(&self, item: Outbound, size: usize) -> Result<(), CallError> {
-        // Read first: the server's answer to this very item is for the receiver, however soon it
-        // comes.
-        let before = self.call.core.outcome();
-        // Others may have taken the room meanwhile: a stream may exceed the bound by one message.
-        self.connection.outbox().push_over(item, size);
-        before.unwrap_or(Ok(()))
+    fn end_replay(&self) {
+        drop(self.replay.lock(Option::take));
     }
 
     fn receive(&self) -> Result<Option<Bytes>, CallError> {
-        match self.call.core.receive(Some(self.deadline)) {
-            Received::Message(message, grant) => {
-                if let Some(credit) = grant {
-                    self.connection.outbox().push_over(Outbound::Window(self.id, credit), 0);
-                }
-                self.connection.return_credit(cost(message.payload.len()));
-                let limit = self.shared.config.frame.max_payload;
-                let payload = message.unpacked(limit).map_err(|error| {
-                    let reason = Unknown::BadReply { cause: error.to_string().into() };
-                    self.end(CallError::OutcomeUnknown { peer: self.connection.peer, reason })
-                })?;
-                self.traffic.received(payload.len());
-                Ok(Some(payload))
-            }
-            Received::Finished => Ok(None),
-            Received::Failed(error) => Err(error),
-            Received::TimedOut => Err(self.time_is_up()),
-        }
+        let attempt = self.attempt();
+        let received =
+            attempt.receive().or_else(|error| self.replace(attempt).map_or(Err(error), Attempt::receive))?;
+        self.end_replay();
+        Ok(received.inspect(|payload| self.traffic.received(payload.len())))
     }
 
-    /// Called when the deadline has passed, or when the connection has ended and the stream's error
-    /// is about to be set.
-    fn time_is_up(&self) -> CallError {
-        if let Some(Err(error)) = self.call.core.outcome() {
-            return error;
+    /// Returns the second attempt if `failed` is the first one and has raced with a go-away.
+    /// Returns `None` if the outcome of `failed` is that of the stream.
+    fn replace(&self, failed: &Attempt) -> Option<&Attempt> {
+        if !std::ptr::eq(failed, &raw const self.first) || !failed.is_turned_away() {
+            return None;
         }
-        let peer = self.connection.peer;
-        self.end(CallError::OutcomeUnknown { peer, reason: Unknown::DeadlineExceeded })
-    }
-
-    /// Ends the call on this side with this error, unless it has ended already, and notifies the
-    /// server. Returns the error that ended it.
-    fn end(&self, error: CallError) -> CallError {
-        let error = match self.connection.calls.give_up(self.id) {
-            GaveUp::TooLate => error,
-            GaveUp::Unsent => self.not_sent(match error {
-                CallError::OutcomeUnknown { reason: Unknown::Cancelled, .. } => NotSent::Cancelled,
-                _ => NotSent::DeadlineExceeded,
-            }),
-            GaveUp::Sent => {
-                self.connection.cancel(self.id);
-                error
+        let _replaying = self.replaying.lock();
+        if let Some(Replay { request, items, .. }) = self.replay.lock(Option::take) {
+            let second = Attempt::begin(&self.shared, &request).ok()?;
+            items.iter().try_for_each(|item| second.check_size(item)).ok()?;
+            // A write fails only if the call has ended, and the attempt keeps that outcome.
+            let _ = items.iter().try_for_each(|item| second.write(item));
+            let second = self.second.get_or_init(|| second);
+            // AcqRel pairs with `abandon`: either it sees `second`, or its flag is seen here.
+            if self.is_abandoned.fetch_or(false, Ordering::AcqRel) {
+                second.abandon();
             }
-        };
-        self.connection.return_credit(self.call.core.fail(error.clone()));
-        match self.call.core.outcome() {
-            Some(Err(earlier)) => earlier,
-            _ => error,
         }
+        self.second.get()
     }
 
     /// Called when one half is dropped before the end of the call.
     fn abandon(&self) {
-        if self.call.core.outcome().is_none() {
-            let peer = self.connection.peer;
-            self.end(CallError::OutcomeUnknown { peer, reason: Unknown::Cancelled });
-        }
-    }
-
-    fn not_sent(&self, reason: NotSent) -> CallError {
-        CallError::NotSent { peer: self.connection.peer, reason }
-    }
-
-    /// The error for a message that was not sent; it says nothing about the earlier messages of the
-    /// call.
-    fn unknown(&self, reason: Unknown) -> CallError {
-        CallError::OutcomeUnknown { peer: self.connection.peer, reason }
+        self.end_replay();
+        self.is_abandoned.swap(true, Ordering::AcqRel);
+        self.attempt().abandon();
     }
 }
 
 impl Drop for OpenStream {
     fn drop(&mut self) {
         self.shared.in_call.fetch_sub(1, Ordering::Relaxed);
-        self.connection.call_ended();
         let observers = self.observers.lock(std::mem::take);
         if !observers.is_empty() {
-            let peer = self.connection.peer;
+            let peer = self.attempt().connection.peer;
             // Both halves were dropped before the call ended.
             let left = || Err(CallError::OutcomeUnknown { peer, reason: Unknown::Cancelled });
             let (sent_bytes, received_bytes) = self.traffic.read();
-            let result = self.call.core.outcome().unwrap_or_else(left);
+            let result = self.attempt().call.core.outcome().unwrap_or_else(left);
             let end = StreamEnd { result, sent_bytes, received_bytes };
             observers.into_iter().for_each(|observe| observe(&end));
         }
@@ -343,8 +316,8 @@ impl Drop for OpenStream {
 impl std::fmt::Debug for OpenStream {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("OpenStream")
-            .field("peer", &self.connection.peer)
-            .field("id", &self.id)
+            .field("peer", &self.attempt().connection.peer)
+            .field("id", &self.attempt().id)
             .finish_non_exhaustive()
     }
 }

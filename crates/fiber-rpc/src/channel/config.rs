@@ -20,7 +20,7 @@ pub struct ChannelConfig {
     /// plain text.
     pub tls: Option<ClientTls>,
     /// A connect to one place, with its TLS handshake, that takes longer has failed. The lookup of
-    /// a name before it may take as long, but at least 2 s. Default 5 s.
+    /// a name does not count: it takes as long as the resolver needs. Default 5 s.
     pub connect_timeout: Duration,
     /// Delays between attempts to connect, which go on without end. Default 50 ms to 2 s.
     pub backoff: BackoffConfig,

@@ -1,5 +1,4 @@
-//! The driver fiber of a channel: connects, checks the peer with pings, and reconnects, without
-//! end.
+//! The driver fiber of a channel: connects, supervises the connection, and reconnects, without end.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,15 +9,15 @@ use fiber_runtime::sync::oneshot;
 use fiber_runtime::{FiberBuilder, time};
 
 use super::names::{self, Names};
-use super::session::{Connection, Events, Outbound};
+use super::session::Connection;
+use super::supervisor::Supervisor;
 use super::{Counters, Shared};
 use crate::backoff::Backoff;
 use crate::disconnect::{self, Disconnect};
-use crate::error::NotSent;
 use crate::frame::{Decoded, Kind, SendQueue};
 use crate::frame_io::{FrameReader, ReadPace};
 use crate::handshake::{self, Peer};
-use crate::health::{Action, ChannelState, Health};
+use crate::health::ChannelState;
 use crate::status::Status;
 use crate::target::{Place, Target};
 use crate::transport::Transport;
@@ -27,12 +26,19 @@ use crate::transport::Transport;
 pub(super) fn run(shared: &Arc<Shared>) {
     let seed = shared.config.seed.unwrap_or_else(fiber_runtime::random);
     let mut backoff = Backoff::new(shared.config.backoff, seed);
-    let mut health = Health::new(shared.config.health);
     let mut names = Names::default();
     while shared.begin_connecting() {
         let target = shared.target();
-        let cause: Arc<str> = match connect_any(shared, &target, &mut names) {
-            Ok(greeted) => serve(shared, greeted, &mut health, &mut backoff),
+        let began = time::now();
+        let cause: Arc<str> = match connect_any(shared, &target, &mut names, &mut backoff) {
+            Ok(greeted) => match serve(shared, greeted, &mut backoff) {
+                Served::Ended(cause) => cause,
+                Served::WentAway => {
+                    // Only a server that goes away right after its greeting causes a pause.
+                    time::sleep_until(began + backoff.next_delay());
+                    continue;
+                }
+            },
             Err(error) => {
                 Counters::add(&shared.counters.connect_failures);
                 Disconnect::Connect(error).to_string().into()
@@ -55,15 +61,39 @@ struct Greeted {
     reader: FrameReader,
 }
 
-/// Connects to the first place of `target` that answers. The error names the failure at each.
-fn connect_any(shared: &Shared, target: &Target, names: &mut Names) -> io::Result<Box<Greeted>> {
-    names.keep(target);
-    let (mut failures, mut has_address) = (Vec::new(), false);
+/// Connects to a place of `target`. The attempt does not fail before each name has had its first
+/// answer. Until then, the other places are tried again after each backoff.
+fn connect_any(
+    shared: &Shared,
+    target: &Target,
+    names: &mut Names,
+    backoff: &mut Backoff,
+) -> io::Result<Box<Greeted>> {
+    loop {
+        names.refresh(target);
+        if let Some(greeted) = connect_first(shared, target, names)? {
+            return Ok(greeted);
+        }
+        if shared.target() != *target {
+            return Err(io::Error::other(Disconnect::Moved));
+        }
+        names.wait(target, time::now() + backoff.next_delay());
+    }
+}
+
+/// Connects to the first place of `target` that answers. Returns `None` if none does, but a name
+/// still waits for its first answer. The error names the failure at each place.
+fn connect_first(shared: &Shared, target: &Target, names: &mut Names) -> io::Result<Option<Box<Greeted>>> {
+    let (mut failures, mut has_address, mut has_skipped) = (Vec::new(), false, false);
     for place in target.places() {
-        let addresses = match names.addresses(place, names::look_up(place, shared.config.connect_timeout)) {
-            Ok(addresses) => addresses,
-            Err(error) => {
+        let addresses = match names.addresses(place) {
+            Some(Ok(addresses)) => addresses,
+            Some(Err(error)) => {
                 failures.push(error.to_string());
+                continue;
+            }
+            None => {
+                has_skipped = true;
                 continue;
             }
         };
@@ -71,13 +101,13 @@ fn connect_any(shared: &Shared, target: &Target, names: &mut Names) -> io::Resul
             shared.set_peer(addresses[0]);
         }
         match connect(shared, place, &addresses) {
-            Ok(greeted) => return Ok(greeted),
+            Ok(greeted) => return Ok(Some(greeted)),
             // The caller's error has the address already.
             Err(error) if target.address().is_some() => return Err(error),
             Err(error) => failures.push(format!("{place}: {error}")),
         }
     }
-    Err(io::Error::other(failures.join("; ")))
+    if has_skipped { Ok(None) } else { Err(io::Error::other(failures.join("; "))) }
 }
 
 /// Connects to one of the addresses of `place` and exchanges greetings, all within the connect
@@ -126,51 +156,37 @@ fn greet(
     }
 }
 
-/// Ends the connection however its driver ends, cancellation of the fiber included: no caller waits
-/// for ever.
-struct Ending<'a> {
-    connection: &'a Connection,
-    cause: Arc<str>,
+/// Why the driver has left a connection.
+enum Served {
+    Ended(Arc<str>),
+    /// The server has sent a go-away. New calls wait for the next connection.
+    WentAway,
 }
 
-impl Drop for Ending<'_> {
-    fn drop(&mut self) {
-        self.connection.end(&self.cause);
-    }
-}
-
-/// Drives one connection, from its first ping to its end; returns why it ended.
-fn serve(
-    shared: &Arc<Shared>,
-    greeted: Box<Greeted>,
-    health: &mut Health,
-    backoff: &mut Backoff,
-) -> Arc<str> {
+/// Supervises a connection for as long as it takes new calls.
+fn serve(shared: &Arc<Shared>, greeted: Box<Greeted>, backoff: &mut Backoff) -> Served {
     let Greeted { stream, place, peer, server, reader } = *greeted;
     let connection = Arc::new(Connection::new(stream, place, peer, server, shared));
-    let mut ending = Ending { connection: &connection, cause: Disconnect::FiberEnded.to_string().into() };
-    // Reader, writer and driver share a worker: see `crate::frame_io`.
-    let name = |what| FiberBuilder::new().name(format!("rpc {what} of the channel to {peer}"));
-    let frames = reader;
-    let reader = name("reader").spawn_local({
-        let (shared, connection) = (Arc::clone(shared), Arc::clone(&connection));
-        move || connection.read(&shared, frames)
-    });
-    let writer = name("writer").spawn_local({
-        let connection = Arc::clone(&connection);
-        move || connection.write()
-    });
+    let mut supervisor = Supervisor::start(shared, &connection, reader);
     let _following = follow_name(shared, &connection);
-    health.connected(time::now());
     shared.publish_connection(&connection);
-    ending.cause = watch_over(shared, &connection, health, backoff).to_string().into();
-    health.disconnected();
-    let cause = Arc::clone(&ending.cause);
-    drop(ending);
-    // Both are about to end. The runtime has reported their panic if there was one.
-    let _ = reader.join();
-    let _ = writer.join();
-    cause
+    let ended = supervisor.watch(|state| {
+        if state == ChannelState::Healthy {
+            backoff.reset();
+        }
+        shared.publish_health(state);
+    });
+    if let Some(cause) = &ended
+        && !connection.is_going_away()
+    {
+        return Served::Ended(supervisor.end(cause));
+    }
+    shared.retire(&connection, ended.is_none());
+    match ended {
+        Some(cause) => drop(supervisor.end(&cause)),
+        None => supervisor.drain(),
+    }
+    Served::WentAway
 }
 
 /// Ends the connection when its name loses its address, if the target asks for that. Dropping the
@@ -178,59 +194,14 @@ fn serve(
 fn follow_name(shared: &Shared, connection: &Arc<Connection>) -> Option<oneshot::Sender<()>> {
     let interval = shared.target().refresh().filter(|_| connection.place.host().is_some())?;
     let (following, end) = oneshot::channel();
-    let (connection, timeout) = (Arc::clone(connection), shared.config.connect_timeout);
+    let connection = Arc::clone(connection);
     let builder = FiberBuilder::new().name(format!("rpc lookups of {}", connection.place));
     drop(builder.spawn_local(move || {
-        let look_up = || names::look_up(&connection.place, timeout);
-        if names::wait_until_moved(connection.peer, interval, &end, look_up) {
+        let look_up = || names::look_up(&connection.place);
+        // A server that shuts down often loses its name first. Its open calls still end there.
+        if names::wait_until_moved(connection.peer, interval, &end, look_up) && !connection.is_going_away() {
             connection.report(Disconnect::Moved);
         }
     }));
     Some(following)
-}
-
-fn watch_over(
-    shared: &Shared,
-    connection: &Connection,
-    health: &mut Health,
-    backoff: &mut Backoff,
-) -> Disconnect {
-    let mut seen = connection.last_received();
-    loop {
-        let received = connection.last_received();
-        if received > seen {
-            seen = received;
-            health.received(received);
-        }
-        match health.poll(time::now()) {
-            Action::SendPing(id) => {
-                Counters::add(&shared.counters.pings);
-                connection.outbox().push_urgent(Outbound::Ping(id));
-                continue;
-            }
-            Action::Disconnect => return Disconnect::Unanswered(shared.config.health.max_failures),
-            Action::Wait => {}
-        }
-        if health.state() == ChannelState::Healthy {
-            backoff.reset();
-        }
-        shared.publish_health(health.state());
-        if let Some(events) = connection.next_event(health.next_wake()) {
-            let Events { ended, suspect, close, drained, pong: _ } = events;
-            if let Some(cause) = ended {
-                return cause;
-            }
-            if close {
-                return Disconnect::Closed;
-            }
-            // A fiber that found the connection before the server went away may begin a call only
-            // now. The end of that call is reported, too.
-            if drained && connection.calls.end_if_idle(&NotSent::GoingAway.to_string().into()) {
-                return Disconnect::Closed;
-            }
-            if suspect {
-                health.suspect(time::now());
-            }
-        }
-    }
 }

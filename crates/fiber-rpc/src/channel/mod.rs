@@ -1,4 +1,4 @@
-//! Channels: one peer, one connection at a time, many calls at once.
+//! Channels: one peer, one connection for new calls, many calls at once.
 //!
 //! ```text
 //!  caller ── open a call, queue it ─────►  outbox ──► writer fiber ──► socket
@@ -26,6 +26,8 @@ mod queued;
 mod session;
 mod state;
 mod stats;
+mod stream_attempt;
+mod supervisor;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -62,11 +64,19 @@ use crate::request::{CallOptions, Reply, Request};
 use crate::signalled::Signalled;
 use crate::target::Target;
 
+/// How often a call is sent again after it has raced with a go-away. Then it fails as not executed.
+const MAX_RESENDS: usize = 3;
+
 /// A client of one peer: calls with replies, and one-way sends.
 ///
 /// It connects on first use (or on [`connect`](Self::connect)) and multiplexes all calls over that
-/// connection. It checks the peer with pings, and reconnects without end. It retries no call: see
-/// [`CallError`]. Cloning is cheap; when the last clone is dropped the connection is closed.
+/// connection. It checks the peer with pings, and reconnects without end. Cloning is cheap; when
+/// the last clone is dropped its connections are closed.
+///
+/// When the server begins a graceful shutdown, the channel connects again at once. Open calls and
+/// streams end on the old connection, and new ones use the new connection. A call that the old
+/// server has refused because of its shutdown is sent again. The channel retries no other call: see
+/// [`CallError`].
 ///
 /// All methods work in fibers of any worker and in plain threads.
 #[derive(Clone)]
@@ -135,6 +145,7 @@ impl Channel {
         let state = State {
             target,
             phase: Phase::Idle,
+            draining: Vec::new(),
             driver: None,
             health: ChannelState::Disconnected,
             history: History::default(),
@@ -188,8 +199,9 @@ impl Channel {
 
     /// Calls a method and waits for its reply, at most until `deadline` (of [`time::now`]'s clock).
     ///
-    /// While the channel makes its first connection, or a new one after a back-off, the call waits
-    /// for it; during a back-off it fails at once. When the outbox is full it waits for room.
+    /// While the channel makes its first connection, or a new one after a back-off or a go-away,
+    /// the call waits for it; during a back-off it fails at once. When the outbox is full it waits
+    /// for room.
     ///
     /// # Errors
     /// See [`CallError`]; only [`CallError::NotSent`] is safe to retry.
@@ -268,7 +280,7 @@ impl Channel {
         }
     }
 
-    /// Closes the connection for all handles, permanently. Calls in flight end with an unknown
+    /// Closes the connections for all handles, permanently. Calls in flight end with an unknown
     /// outcome.
     pub fn close(&self) {
         self.shared().close();
@@ -277,14 +289,6 @@ impl Channel {
     /// Whether [`close`](Self::close) was called.
     pub(crate) fn is_closed(&self) -> bool {
         self.shared().state.read(|state| matches!(state.phase, Phase::Closed))
-    }
-
-    /// Whether the server accepts no new calls on the current connection.
-    pub(crate) fn is_going_away(&self) -> bool {
-        self.shared().state.read(|state| match &state.phase {
-            Phase::Connected(connection) => connection.is_going_away(),
-            _ => false,
-        })
     }
 
     /// Whether there is no other handle on this channel. The pool checks it before it discards a
@@ -322,7 +326,7 @@ impl Caller for Channel {
 
     fn readiness(&self) -> Readiness {
         self.shared().state.read(|state| match &state.phase {
-            Phase::Connected(connection) if connection.is_going_away() => Readiness::Unavailable,
+            Phase::Connected(connection) if connection.is_going_away() => Readiness::Connecting,
             Phase::Connected(_) => Readiness::Ready,
             Phase::Idle | Phase::Connecting => Readiness::Connecting,
             Phase::Waiting { .. } | Phase::Closed => Readiness::Unavailable,
@@ -417,12 +421,22 @@ impl Shared {
     }
 
     fn call(self: &Arc<Shared>, request: Request) -> Result<Reply, Failure> {
+        let mut resends = 0;
+        loop {
+            let connection = self.ready(&request)?;
+            match self.call_on(&connection, request.clone()).map_err(|failure| failure.at(connection.peer)) {
+                Err(error) if resends < MAX_RESENDS && connection.has_turned_away(&error) => resends += 1,
+                outcome => return outcome.map_err(Failure::Whole),
+            }
+        }
+    }
+
+    fn call_on(&self, connection: &Connection, request: Request) -> Result<Reply, Failure> {
         let (deadline, began) = (request.options.deadline, time::now());
-        let connection = self.ready(&request)?;
-        let unsent = self.packed(&connection, request);
+        let unsent = self.packed(connection, request);
         let size = unsent.size();
         let (id, reply) = connection.calls.open().map_err(|refused| self.refused(refused))?;
-        let mut open = OpenCall { connection: &*connection, id, over: false };
+        let mut open = OpenCall { connection, id, over: false };
         let mut item = Some(Outbound::Call(id, unsent));
         // If the outbox is closed the connection has ended, and the outcome is in `reply` or soon
         // will be.
@@ -438,7 +452,7 @@ impl Shared {
                 connection.calls.recycle(reply);
                 self.reply(outcome)
             }
-            Err(_) => self.past_deadline(&connection, id, began, &reply),
+            Err(_) => self.past_deadline(connection, id, began, &reply),
         }
     }
 

@@ -1,67 +1,147 @@
-//! The addresses of a channel's places: looked up at each attempt to connect, and on request while
+//! The addresses of a target's places: looked up at each attempt to connect, and on request while
 //! connected.
+//!
+//! Each lookup runs on a fiber of its own, for as long as the resolver needs. Meanwhile the
+//! previous answer counts.
 
 use std::io;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::channel::RecvTimeoutError;
 use fiber_runtime::sync::oneshot;
-use fiber_runtime::{net, time};
+use fiber_runtime::{FiberBuilder, JoinError, JoinSet, net, time};
 use rustc_hash::FxHashMap;
 
 use crate::target::{Place, Target};
 
-/// Least time that a lookup may take: name servers may be slower than the peers.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a lookup holds up the previous answer, and the places after its own. It is the delay
+/// between two attempts to connect in RFC 8305.
+const FALLBACK_DELAY: Duration = Duration::from_millis(250);
 
 pub(crate) type Addresses = io::Result<Vec<SocketAddr>>;
 
 /// Asks the system's resolver. The result has at least one address.
-pub(crate) fn look_up(place: &Place, connect_timeout: Duration) -> Addresses {
+pub(super) fn look_up(place: &Place) -> Addresses {
     let found = match place {
         Place::Address(address) | Place::Resolved { address, .. } => vec![*address],
-        Place::Name { host, port } => {
-            net::lookup_until(host, *port, time::now().checked_add(connect_timeout.max(LOOKUP_TIMEOUT)))?
-        }
+        Place::Name { host, port } => net::lookup(host, *port)?,
     };
     if found.is_empty() { Err(io::Error::other("the name has no address")) } else { Ok(found) }
 }
 
-/// `Names` remembers the last answer for each place, so that a channel reconnects while the name
-/// server is down.
+/// `Names` runs the lookups of a target, and remembers the last answer for each name. So a channel
+/// reconnects while the name server is slow or down.
+///
+/// # Invariants
+/// - A name has at most one fiber in `lookups`, and has one exactly if its `asked` is set.
 #[derive(Default)]
-pub(crate) struct Names(FxHashMap<Place, Known>);
+pub(crate) struct Names {
+    known: FxHashMap<Place, Known>,
+    lookups: JoinSet<(Place, Addresses)>,
+}
 
 #[derive(Default)]
 struct Known {
+    /// The result of the last lookup that has succeeded.
     addresses: Vec<SocketAddr>,
-    /// Whether the last lookup failed. Only the first failure in a row is logged.
-    is_failing: bool,
+    /// Set if the last lookup has failed. Only the first failure in a row is logged.
+    failure: Option<String>,
+    /// When the lookup in progress began.
+    asked: Option<Instant>,
 }
 
 impl Names {
-    /// Forgets the places that `target` does not have.
-    pub(super) fn keep(&mut self, target: &Target) {
-        self.0.retain(|place, _| target.has(place));
+    /// Starts a lookup for each name of `target` that has none in progress. Forgets other names.
+    pub(crate) fn refresh(&mut self, target: &Target) {
+        self.collect();
+        self.known.retain(|place, known| target.has(place) || known.asked.is_some());
+        for place in target.places().filter(|place| place.address().is_none()) {
+            let known = self.known.entry(place.clone()).or_default();
+            if known.asked.is_none() {
+                known.asked = Some(time::now());
+                let builder = FiberBuilder::new().name(format!("rpc lookup of {place}"));
+                let place = place.clone();
+                self.lookups.spawn_with(builder, move || (place.clone(), look_up(&place)));
+            }
+        }
     }
 
-    /// Returns the addresses to try after a lookup of `place` has given `answer`.
-    pub(crate) fn addresses(&mut self, place: &Place, answer: Addresses) -> Addresses {
-        let known = self.0.entry(place.clone()).or_default();
-        let was_failing = std::mem::replace(&mut known.is_failing, answer.is_err());
-        match answer {
-            Ok(found) => known.addresses = found,
+    /// Returns the addresses of a place of the refreshed target. If a lookup is in progress, it
+    /// waits for that briefly, and then returns the previous answer: `None` if there is none yet.
+    pub(crate) fn addresses(&mut self, place: &Place) -> Option<Addresses> {
+        if let Some(address) = place.address() {
+            return Some(Ok(vec![address]));
+        }
+        self.collect();
+        while let Some(asked) = self.known[place].asked
+            && self.wait_for_answer(asked + FALLBACK_DELAY)
+        {}
+        let known = &self.known[place];
+        if !known.addresses.is_empty() {
+            return Some(Ok(known.addresses.clone()));
+        }
+        let failure = known.failure.as_ref()?;
+        Some(Err(io::Error::other(format!("cannot look up {place}: {failure}"))))
+    }
+
+    /// If a name of `target` has had no answer yet, waits until a lookup ends or until `deadline`.
+    /// The other names get a moment more, so that chance does not decide between their places.
+    pub(crate) fn wait(&mut self, target: &Target, deadline: Instant) {
+        if self.awaits_first_answer(target) && self.wait_for_answer(deadline) {
+            let deadline = time::now() + FALLBACK_DELAY;
+            while self.awaits_first_answer(target) && self.wait_for_answer(deadline) {}
+        }
+    }
+
+    /// Whether a name of `target` has had no answer yet.
+    pub(crate) fn awaits_first_answer(&self, target: &Target) -> bool {
+        let mut names = target.places().filter_map(|place| self.known.get(place));
+        names.any(|known| known.addresses.is_empty() && known.failure.is_none())
+    }
+
+    /// Returns `false` at `deadline`, and if no lookup is in progress.
+    fn wait_for_answer(&mut self, deadline: Instant) -> bool {
+        let Some(ended) = self.lookups.join_next_until(deadline) else { return false };
+        self.record(ended);
+        true
+    }
+
+    fn collect(&mut self) {
+        while let Some(ended) = self.lookups.try_join_next() {
+            self.record(ended);
+        }
+    }
+
+    fn record(&mut self, ended: Result<(Place, Addresses), JoinError>) {
+        match ended {
+            Ok((place, answer)) => self.known.entry(place.clone()).or_default().record(&place, answer),
+            // The error does not say which name the fiber had, so all lookups fail.
             Err(error) => {
-                if !was_failing {
-                    tracing::warn!(%error, "cannot look up {place}; retrying at each reconnect");
-                }
-                if known.addresses.is_empty() {
-                    return Err(io::Error::new(error.kind(), format!("cannot look up {place}: {error}")));
+                self.lookups = JoinSet::new();
+                for (place, known) in self.known.iter_mut().filter(|(_, known)| known.asked.is_some()) {
+                    known.record(place, Err(io::Error::other(error.to_string())));
                 }
             }
         }
-        Ok(known.addresses.clone())
+    }
+}
+
+impl Known {
+    fn record(&mut self, place: &Place, answer: Addresses) {
+        self.asked = None;
+        match answer {
+            Ok(found) => {
+                self.addresses = found;
+                self.failure = None;
+            }
+            Err(error) => {
+                if self.failure.is_none() {
+                    tracing::warn!(%error, "cannot look up {place}; retrying at each reconnect");
+                }
+                self.failure = Some(error.to_string());
+            }
+        }
     }
 }
 
@@ -97,12 +177,17 @@ mod tests {
 
     #[test]
     fn newest_answer_counts_and_outlasts_a_name_server_that_is_down() {
-        let (mut names, place) = (Names::default(), Place::Name { host: "db1".into(), port: 7 });
-        let error = names.addresses(&place, no_answer()).unwrap_err();
+        let place = Place::Name { host: "db1".into(), port: 7 };
+        let mut names = Names::default();
+        let mut addresses_after = |answer| {
+            names.record(Ok((place.clone(), answer)));
+            names.addresses(&place).unwrap()
+        };
+        let error = addresses_after(no_answer()).unwrap_err();
         assert_eq!(error.to_string(), "cannot look up db1:7: no name server");
-        assert_eq!(names.addresses(&place, Ok(vec![address(1)])).unwrap(), [address(1)]);
-        assert_eq!(names.addresses(&place, no_answer()).unwrap(), [address(1)]);
-        assert_eq!(names.addresses(&place, Ok(vec![address(2)])).unwrap(), [address(2)]);
+        assert_eq!(addresses_after(Ok(vec![address(1)])).unwrap(), [address(1)]);
+        assert_eq!(addresses_after(no_answer()).unwrap(), [address(1)]);
+        assert_eq!(addresses_after(Ok(vec![address(2)])).unwrap(), [address(2)]);
     }
 
     #[test]

@@ -141,7 +141,7 @@ impl PendingCall {
             return true;
         }
         match self.reply.try_recv() {
-            Ok(outcome) => self.outcome = Some(self.received(outcome)),
+            Ok(outcome) => self.receive(outcome),
             Err(TryRecvError::Closed) => return true,
             Err(TryRecvError::Empty) => {
                 if self.deadline().is_some_and(|deadline| deadline <= time::now()) {
@@ -178,9 +178,7 @@ impl PendingCall {
             let received = chosen.map(|first| (first, arms.swap_remove(first).into_outcome()));
             drop(arms);
             match received {
-                Some((first, Ok(outcome))) => {
-                    calls[first].outcome = Some(calls[first].received(outcome));
-                }
+                Some((first, Ok(outcome))) => calls[first].receive(outcome),
                 Some((first, Err(RecvError))) => return first,
                 // At a deadline, `is_finished` settles the call.
                 None => {}
@@ -188,11 +186,17 @@ impl PendingCall {
         }
     }
 
-    fn received(&self, outcome: call_table::Outcome) -> Outcome {
+    /// Keeps the outcome, or starts the call again if it has raced with a go-away.
+    fn receive(&mut self, outcome: call_table::Outcome) {
         match &self.work {
-            Work::Queued(call) => call.reply(outcome),
+            Work::Queued(call) => match call.resend(&outcome) {
+                Some(again) => *self = again,
+                None => self.outcome = Some(call.reply(outcome)),
+            },
             // The fiber's caller has decompressed it already.
-            Work::Fiber(..) | Work::Done => outcome.and_then(|arrived| arrived.reply(usize::MAX)),
+            Work::Fiber(..) | Work::Done => {
+                self.outcome = Some(outcome.and_then(|arrived| arrived.reply(usize::MAX)));
+            }
         }
     }
 
@@ -212,7 +216,7 @@ impl PendingCall {
             // for in long steps.
             let wake = deadline.into_iter().chain(until).min().unwrap_or_else(|| time::now() + LONG);
             match self.reply.recv_until(wake) {
-                Ok(outcome) => self.outcome = Some(self.received(outcome)),
+                Ok(outcome) => self.receive(outcome),
                 Err(RecvTimeoutError::Closed) if until.is_some() => return,
                 Err(RecvTimeoutError::Closed) => self.outcome = Some(self.lost()),
                 Err(RecvTimeoutError::Timeout) => {

@@ -31,12 +31,13 @@ pub(crate) struct QueuedCall {
     open: OpenCall<Arc<Connection>>,
     channel: Channel,
     began: Instant,
-    deadline: Instant,
+    /// Kept for the case that the call races with a go-away.
+    request: Box<Request>,
 }
 
 impl QueuedCall {
     pub(crate) fn deadline(&self) -> Instant {
-        self.deadline
+        self.request.options.deadline
     }
 
     pub(crate) fn peer(&self) -> SocketAddr {
@@ -45,6 +46,12 @@ impl QueuedCall {
 
     pub(crate) fn runtime(&self) -> fiber_runtime::Handle {
         self.channel.shared().runtime.clone()
+    }
+
+    /// Starts the call again if `outcome` says that it has raced with a go-away.
+    pub(crate) fn resend(&self, outcome: &Outcome) -> Option<PendingCall> {
+        let is_turned_away = outcome.as_ref().is_err_and(|error| self.open.connection.has_turned_away(error));
+        is_turned_away.then(|| self.channel.spawn_call(Request::clone(&self.request)))
     }
 
     /// The reply of a call that has ended.
@@ -90,16 +97,17 @@ impl Channel {
         };
         let ready = connection.filter(|connection| !connection.is_going_away() && has_room(connection));
         let Some(connection) = ready else {
-            return PendingCall::spawn_on(&shared.runtime, self.clone(), request);
+            return self.spawn_call(request);
         };
         Counters::add(&shared.counters.calls);
         if let Err(reason) = check_peer(&connection, &request) {
             return fail(reason);
         }
-        let unsent = shared.packed(&connection, request);
+        let unsent = shared.packed(&connection, request.clone());
         let size = unsent.size();
         let (id, reply) = match connection.calls.open() {
             Ok(opened) => opened,
+            Err(_) if connection.is_going_away() => return self.spawn_call(request),
             Err(refused) => return fail(shared.refused(refused)),
         };
         shared.in_call.fetch_add(1, Ordering::Relaxed);
@@ -107,6 +115,13 @@ impl Channel {
         // There was room a moment ago. If the outbox is closed, the connection has ended and ends
         // the call.
         open.connection.outbox().push_over(Outbound::Call(id, unsent), size);
-        PendingCall::queued(QueuedCall { open, channel: self.clone(), began, deadline }, reply)
+        PendingCall::queued(
+            QueuedCall { open, channel: self.clone(), began, request: Box::new(request) },
+            reply,
+        )
+    }
+
+    fn spawn_call(&self, request: Request) -> PendingCall {
+        PendingCall::spawn_on(&self.shared().runtime, self.clone(), request)
     }
 }

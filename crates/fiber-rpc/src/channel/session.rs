@@ -1,8 +1,8 @@
-//! One connection of a channel: its reader, its writer, and the events that they report to the
-//! driver.
+//! One connection of a channel: its reader, its writer, and the events that they report to its
+//! supervisor.
 
 use std::net::{Shutdown, SocketAddr};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ use crate::handshake::Peer;
 use crate::message::Message;
 use crate::outbox::{Items, Outbox};
 use crate::signalled::Signalled;
-use crate::status::Status;
+use crate::status::{Code, Status};
 use crate::target::Place;
 use crate::transport::Transport;
 
@@ -48,7 +48,7 @@ pub(super) enum Outbound {
     Window(u64, u64),
 }
 
-/// Events for the driver.
+/// Events for the supervisor.
 #[derive(Default)]
 pub(super) struct Events {
     /// The reader or the writer ended, for this reason.
@@ -58,13 +58,15 @@ pub(super) struct Events {
     pub(super) suspect: bool,
     /// The owner closes the channel.
     pub(super) close: bool,
+    /// The server has sent its first go-away.
+    pub(super) going_away: bool,
     /// The last call of a connection that is going away ended.
     pub(super) drained: bool,
 }
 
 impl Events {
     fn any(&self) -> bool {
-        self.ended.is_some() || self.pong || self.suspect || self.close || self.drained
+        self.ended.is_some() || self.pong || self.suspect || self.close || self.going_away || self.drained
     }
 }
 
@@ -82,8 +84,8 @@ pub(super) struct Connection {
     in_order_id: OnceLock<u64>,
     pub(super) flow: ConnectionFlow,
     pub(super) events: Signalled<Events>,
-    /// The server accepts no new calls on this connection.
-    going_away: AtomicBool,
+    /// Why the server accepts no new calls on this connection.
+    going_away: OnceLock<Status>,
     start: Instant,
     /// Nanoseconds after `start` at which the last bytes arrived.
     received: AtomicU64,
@@ -109,7 +111,7 @@ impl Connection {
             flow: ConnectionFlow::new(config.windows, server.windows),
             server,
             events: Signalled::new(Events::default()),
-            going_away: AtomicBool::new(false),
+            going_away: OnceLock::new(),
             start: time::now(),
             received: AtomicU64::new(0),
         }
@@ -120,8 +122,27 @@ impl Connection {
     }
 
     pub(super) fn is_going_away(&self) -> bool {
-        // Relaxed: a call that misses the flag is answered with a status.
-        self.going_away.load(Ordering::Relaxed)
+        self.going_away.get().is_some()
+    }
+
+    /// The server's reason, if it has sent a go-away.
+    pub(super) fn went_away(&self) -> Option<Disconnect> {
+        self.going_away.get().cloned().map(Disconnect::WentAway)
+    }
+
+    /// Whether a call has failed only because it raced with the go-away. Such a call was not
+    /// executed, and may go to the next connection.
+    pub(super) fn has_turned_away(&self, error: &CallError) -> bool {
+        self.is_going_away()
+            && match error {
+                CallError::NotSent { reason, .. } => {
+                    matches!(reason, NotSent::GoingAway | NotSent::Disconnected { .. })
+                }
+                CallError::Remote(status) => {
+                    status.code() == Code::Unavailable && status.is_not_started() && status.leader().is_none()
+                }
+                CallError::OutcomeUnknown { .. } => false,
+            }
     }
 
     /// When the last bytes arrived; the start of the connection if none did.
@@ -148,8 +169,8 @@ impl Connection {
         }
     }
 
-    /// Called when a call ended. After the last call of a connection that is going away, the driver
-    /// closes it.
+    /// Called when a call ended. After the last call of a connection that is going away, the
+    /// supervisor closes it.
     pub(super) fn call_ended(&self) {
         if self.is_going_away() && self.calls.len() == 0 {
             self.events.update(|events| events.drained = true);
@@ -191,7 +212,7 @@ impl Connection {
         });
     }
 
-    /// Makes the driver end the connection.
+    /// Makes the supervisor end the connection.
     pub(super) fn report(&self, cause: Disconnect) {
         // The first of reader and writer to fail reports the cause; the other one only fails as a
         // result.
@@ -211,6 +232,12 @@ impl Connection {
 
     fn encode(&self, item: Outbound, queue: &mut SendQueue, now: Instant) {
         match item {
+            // The server would refuse the call, or close the connection before it answers.
+            Outbound::Call(id, _) if self.is_going_away() => {
+                self.calls
+                    .complete(id, Err(CallError::NotSent { peer: self.peer, reason: NotSent::GoingAway }));
+                self.call_ended();
+            }
             Outbound::Call(id, unsent) => {
                 let deadline = unsent.request.options.deadline;
                 if self.calls.depart(id, deadline, now) {
@@ -257,7 +284,6 @@ impl Connection {
     }
 
     fn read_frames(&self, shared: &Shared, mut reader: FrameReader) -> Disconnect {
-        let mut away = None;
         let mut items = Items::new();
         loop {
             self.outbox().hold_writer();
@@ -270,11 +296,11 @@ impl Connection {
                 match reader.next_frame() {
                     Err(error) => return error.into(),
                     Ok(None) => break,
-                    Ok(Some(Decoded::Frame(frame))) => match self.handle(frame, shared) {
-                        Ok(None) => {}
-                        Ok(Some(status)) => away = Some(status),
-                        Err(cause) => return cause,
-                    },
+                    Ok(Some(Decoded::Frame(frame))) => {
+                        if let Err(cause) = self.handle(frame, shared) {
+                            return cause;
+                        }
+                    }
                     Ok(Some(Decoded::Begin(header))) => {
                         if let Err(cause) = self.charge_credit(&header) {
                             return cause;
@@ -299,17 +325,16 @@ impl Connection {
             yield_now();
             self.sending.flush(&self.stream, &mut items, |item, queue, now| self.encode(item, queue, **now));
             // Between frames there is no deadline: pings detect a silent peer.
-            match (reader.read(&self.stream, None, Duration::ZERO), away) {
-                (Ok(()), before) => away = before,
-                (Err(Disconnect::Eof), Some(status)) => return Disconnect::WentAway(status),
-                (Err(cause), _) => return cause,
+            match reader.read(&self.stream, None, Duration::ZERO) {
+                Ok(()) => {}
+                Err(Disconnect::Eof) => return self.went_away().unwrap_or(Disconnect::Eof),
+                Err(cause) => return cause,
             }
             self.stamp();
         }
     }
 
-    /// Handles one frame. If it is a go-away, returns the server's reason.
-    fn handle(&self, frame: Frame, shared: &Shared) -> Result<Option<Status>, Disconnect> {
+    fn handle(&self, frame: Frame, shared: &Shared) -> Result<(), Disconnect> {
         let Frame { header, payload } = frame;
         let call_id = header.call_id;
         match header.kind() {
@@ -324,6 +349,7 @@ impl Connection {
                 if !self.calls.complete(call_id, outcome) {
                     Counters::add(&shared.counters.late_replies);
                 }
+                self.call_ended();
             }
             Some(Kind::Data) => {
                 if !header.is_announced() {
@@ -356,15 +382,17 @@ impl Connection {
                 self.events.update(|events| events.pong = true);
             }
             Some(Kind::GoAway) => {
-                self.going_away.store(true, Ordering::Relaxed);
+                let unexplained = || Status::new(Code::Unavailable, "no reason is given");
+                if self.going_away.set(Status::from_wire(&header).unwrap_or_else(unexplained)).is_ok() {
+                    self.events.update(|events| events.going_away = true);
+                }
                 // Without open calls the channel closes its side now, else after the last one.
                 self.call_ended();
-                return Ok(Status::from_wire(&header));
             }
             // Requests are invalid here, and ignored; kinds of a newer version are skipped.
             _ => {}
         }
-        Ok(None)
+        Ok(())
     }
 
     /// Called when a message begins to arrive: a message of a stream needs credit.

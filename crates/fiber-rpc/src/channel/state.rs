@@ -1,10 +1,14 @@
 //! The states of a channel, from unused to closed, and the transitions between them.
 //!
 //! ```text
+//!                            ┌─────── go-away ──────────┐
+//!                            ▼                          │
 //!  Idle ── first use ──► Connecting ── connected ──► Connected ── ended ──► Waiting
 //!                            ▲    └──── failed ────────────────────────────►  │
 //!                            └─────────────── after the back-off ─────────────┘      any ── close ──► Closed
 //! ```
+//!
+//! After a go-away the connection *drains*: it lives on for its open calls, beside the next one.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -19,11 +23,16 @@ use crate::error::NotSent;
 use crate::health::ChannelState;
 use crate::target::Target;
 
+/// Most connections of a channel that drain. One more ends the oldest, and its open calls fail.
+const MAX_DRAINING: usize = 8;
+
 /// # Invariants
 /// - `health` is [`ChannelState::Disconnected`] unless `phase` is [`Phase::Connected`].
 pub(super) struct State {
     pub(super) target: Target,
     pub(super) phase: Phase,
+    /// The connections that drain, oldest first.
+    pub(super) draining: Vec<Arc<Connection>>,
     /// The fiber that connects, once it is started.
     pub(super) driver: Option<Fiber>,
     pub(super) health: ChannelState,
@@ -62,13 +71,14 @@ impl Shared {
             self.start();
         }
         let found = self.state.wait(Some(deadline), |state| match &state.phase {
+            // The driver is about to make the next connection.
+            Phase::Connected(connection) if connection.is_going_away() => None,
             Phase::Connected(connection) => Some(Ok(Arc::clone(connection))),
             Phase::Waiting { cause } => Some(Err(NotSent::Disconnected { cause: Arc::clone(cause) })),
             Phase::Closed => Some(Err(NotSent::Closed)),
             Phase::Idle | Phase::Connecting => None,
         });
-        let connection = found.unwrap_or(Err(NotSent::DeadlineExceeded))?;
-        if connection.is_going_away() { Err(NotSent::GoingAway) } else { Ok(connection) }
+        found.unwrap_or(Err(NotSent::DeadlineExceeded))
     }
 
     /// Starts the driver once, on any worker.
@@ -109,27 +119,31 @@ impl Shared {
     pub(super) fn set_target(&self, target: Target) {
         let left = self.state.update_if(|state| {
             if state.target == target {
-                return (None, false);
+                return (Vec::new(), false);
             }
             state.target = target;
-            let left = match &state.phase {
-                Phase::Connected(connection) if state.target.has(&connection.place) => return (None, false),
-                Phase::Connected(connection) => Some(Arc::clone(connection)),
-                _ => None,
-            };
-            self.set_peer(state.target.first_address());
-            (left, true)
+            let is_left = |connection: &&Arc<Connection>| !state.target.has(&connection.place);
+            let current =
+                if let Phase::Connected(connection) = &state.phase { Some(connection) } else { None };
+            if current.as_ref().is_none_or(is_left) {
+                self.set_peer(state.target.first_address());
+            }
+            (state.draining.iter().chain(current).filter(is_left).cloned().collect(), true)
         });
-        if let Some(connection) = left {
+        for connection in left {
             connection.report(Disconnect::Moved);
         }
     }
 
     pub(super) fn close(&self) {
-        let (before, driver) = self.state.update(|state| {
+        let (before, driver, draining) = self.state.update(|state| {
             self.set_health(state, ChannelState::Disconnected, || Some("the channel was closed".into()));
-            (std::mem::replace(&mut state.phase, Phase::Closed), state.driver.take())
+            let before = std::mem::replace(&mut state.phase, Phase::Closed);
+            (before, state.driver.take(), std::mem::take(&mut state.draining))
         });
+        for connection in draining {
+            connection.events.update(|events| events.close = true);
+        }
         match (before, driver) {
             (Phase::Connected(connection), _) => connection.events.update(|events| events.close = true),
             // If the peer does not answer, the driver would otherwise run until the connect
@@ -181,6 +195,31 @@ impl Shared {
             // The target changed while the driver connected.
             connection.report(Disconnect::Moved);
         }
+    }
+
+    /// Called after the go-away of the current connection: new calls wait for the next one. If it
+    /// `is_open`, it drains.
+    pub(super) fn retire(&self, connection: &Arc<Connection>, is_open: bool) {
+        let cause = connection.went_away().map(|cause| Arc::<str>::from(cause.to_string()));
+        tracing::debug!(peer = %connection.peer, ?cause, "channel leaves a connection");
+        let oldest = self.state.update(|state| {
+            // `close` has ended the connection.
+            if matches!(state.phase, Phase::Closed) {
+                return None;
+            }
+            self.set_health(state, ChannelState::Disconnected, || cause);
+            state.phase = Phase::Connecting;
+            state.draining.extend(is_open.then(|| Arc::clone(connection)));
+            (state.draining.len() > MAX_DRAINING).then(|| state.draining.remove(0))
+        });
+        if let Some(oldest) = oldest {
+            oldest.report(Disconnect::Displaced(MAX_DRAINING));
+        }
+    }
+
+    /// Called when a connection ends. The caller holds it, so no socket closes under the lock.
+    pub(super) fn forget_draining(&self, connection: &Arc<Connection>) {
+        self.state.with(|state| state.draining.retain(|other| !Arc::ptr_eq(other, connection)));
     }
 
     pub(super) fn publish_health(&self, health: ChannelState) {

@@ -54,7 +54,7 @@ pub struct PoolStats {
     pub created: u64,
     /// Requests answered with a channel that existed.
     pub reused: u64,
-    /// Channels removed: idle ones, closed ones, and those to a server that went away.
+    /// Channels removed: idle ones and closed ones.
     pub discarded: u64,
     /// Checkouts that had to wait.
     pub waited: u64,

@@ -268,9 +268,9 @@ impl Shared {
         let now = time::now();
         let State { peers, stats, sweeping, .. } = state;
         let peer = peers.entry(target.clone()).or_insert_with(Peer::new);
-        let spent = peer.take_spent(now);
-        stats.discarded += spent.len() as u64;
-        after_unlock.discarded.extend(spent);
+        let closed = peer.take_closed();
+        stats.discarded += closed.len() as u64;
+        after_unlock.discarded.extend(closed);
         let index = match peer.choose(ask, &self.config) {
             Choice::Use(index) => {
                 peer.entries[index].last_used = now;
@@ -385,7 +385,7 @@ impl Shared {
         let mut after_unlock = AfterUnlock::default();
         let done = self.state.with(|state| {
             for (target, peer) in &mut state.peers {
-                after_unlock.discarded.extend(peer.take_spent(now));
+                after_unlock.discarded.extend(peer.take_closed());
                 after_unlock.discarded.extend(peer.take_idle(now, &self.config));
                 state.stats.created += self.fill_up(peer, target, now, &mut after_unlock);
             }

@@ -1,7 +1,7 @@
 //! The connections to one peer, and the callers that wait for them.
 
 use std::collections::VecDeque;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use fiber_runtime::sync::oneshot;
 
@@ -9,10 +9,6 @@ use super::{Lease, PoolConfig};
 use crate::call::{Caller, Readiness};
 use crate::channel::Channel;
 use crate::health::ChannelState;
-
-/// If a server goes away at once, as one with too many connections does, its connection is replaced
-/// no more often than this.
-const REPLACE_PAUSE: Duration = Duration::from_secs(1);
 
 /// # Invariants
 /// - Tickets in `waiting` rise from front to back.
@@ -23,7 +19,6 @@ pub(super) struct Peer {
     pub(super) waiting: VecDeque<Waiter>,
     /// Number of the last entry or waiter.
     last_number: u64,
-    replaced: Option<Instant>,
 }
 
 pub(super) struct Entry {
@@ -73,7 +68,7 @@ pub(super) enum Ask {
 
 impl Peer {
     pub(super) fn new() -> Peer {
-        Peer { entries: Vec::new(), waiting: VecDeque::new(), last_number: 0, replaced: None }
+        Peer { entries: Vec::new(), waiting: VecDeque::new(), last_number: 0 }
     }
 
     pub(super) fn number(&mut self) -> u64 {
@@ -81,24 +76,9 @@ impl Peer {
         self.last_number
     }
 
-    /// Removes the channels that will not be used again: closed ones, and those whose server goes
-    /// away, if there are others or none was replaced recently.
-    pub(super) fn take_spent(&mut self, now: Instant) -> Vec<Channel> {
-        let mut spent: Vec<_> = self
-            .entries
-            .extract_if(.., |entry| entry.channel.is_closed())
-            .map(|entry| entry.channel)
-            .collect();
-        if self.entries.iter().any(|entry| entry.channel.is_going_away()) {
-            let others = self.entries.iter().any(|entry| !entry.channel.is_going_away());
-            let pause_over = self.replaced.is_none_or(|replaced| now >= replaced + REPLACE_PAUSE);
-            if others || pause_over {
-                self.replaced = Some(now);
-                let leaving = self.entries.extract_if(.., |entry| entry.channel.is_going_away());
-                spent.extend(leaving.map(|entry| entry.channel));
-            }
-        }
-        spent
+    /// Removes the channels that their users have closed.
+    pub(super) fn take_closed(&mut self) -> Vec<Channel> {
+        self.entries.extract_if(.., |entry| entry.channel.is_closed()).map(|entry| entry.channel).collect()
     }
 
     pub(super) fn choose(&self, ask: Ask, config: &PoolConfig) -> Choice {

@@ -434,7 +434,7 @@ impl ServerHandle {
     ///
     /// 1. no more connections are accepted, and every peer gets a go-away;
     /// 2. calls that were received are finished and answered, new ones are answered with
-    ///    unavailable;
+    ///    unavailable, and channels send them to their next server;
     /// 3. peers without calls close their side (channels do at once), or are disconnected a second
     ///    later;
     /// 4. at the deadline all remaining connections are closed.

@@ -346,36 +346,34 @@ fn last_handle_closes_the_connection() {
 
 #[test]
 fn peer_that_goes_away_finishes_its_calls_and_gets_no_new_ones() {
-    run(1, || {
+    simulate(|| {
         let (listener, address) = listen();
         let known = Arc::new(AtomicBool::new(false));
         let peer = spawn({
             let known = Arc::clone(&known);
             move || {
                 let mut peer = RawPeer::over(listener.accept().unwrap().0);
+                drop(listener);
                 let call = peer.receive_call().unwrap();
                 let away =
                     HeaderRef { status_code: Code::Unavailable.to_wire(), ..HeaderRef::new(Kind::GoAway, 0) };
                 peer.send(&frame(&away, b""));
                 eventually("the channel refuses calls", || known.load(Ordering::SeqCst));
                 peer.send(&response(call.header.call_id, b"finished"));
-                // The channel closes when its last call has ended; only one-way messages may still
-                // arrive.
-                while let Some(frame) = peer.receive_call() {
-                    assert_eq!(frame.header.kind(), Some(Kind::OneWay));
-                }
+                // The channel closes when its last call has ended.
+                assert_eq!(peer.receive_call(), None);
             }
         });
         let channel = Channel::new(address, patient());
+        let mut changes = channel.state_changes();
         let caller = spawn({
             let channel = channel.clone();
             move || channel.call(ANY, "echo", Bytes::new(), soon())
         });
-        // One-way sends pass until the go-away is seen.
-        eventually("the channel knows", || {
-            let sent = channel.send(ANY, "note", Bytes::new());
-            matches!(sent, Err(CallError::NotSent { reason: NotSent::GoingAway, .. }))
-        });
+        let cause =
+            std::iter::from_fn(|| changes.next(Some(soon()))).find_map(|change| change.cause).unwrap();
+        assert!(cause.contains("went away"), "{cause}");
+        assert!(channel.send(ANY, "note", Bytes::new()).unwrap_err().is_not_sent());
         let error = channel.call(ANY, "echo", Bytes::new(), soon()).unwrap_err();
         assert!(error.is_not_sent(), "{error}");
         known.store(true, Ordering::SeqCst);

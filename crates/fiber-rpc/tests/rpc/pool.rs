@@ -461,7 +461,7 @@ fn server_that_drains_does_not_hold_up_calls_to_its_successor() {
         eventually("it is called", || pool.channel(address).call(ANY, "echo", Bytes::new(), soon()).is_ok());
         assert!(time::now() - begin < millis(3500), "only when the old connection had ended");
         assert_eq!(old.stats().calls_running, 1);
-        assert_eq!((pool.stats().created, pool.stats().discarded), (2, 1));
+        assert_eq!((pool.stats().created, pool.stats().discarded), (1, 0));
         // The call that was in flight ends normally.
         assert_eq!(long.join().unwrap().unwrap(), "4000");
         drain.join().unwrap();

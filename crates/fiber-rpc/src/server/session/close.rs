@@ -96,12 +96,12 @@ impl Connection {
 
     /// Called when the server stops: notifies the peer, and refuses new calls from here on.
     pub(in crate::server) fn go_away(&self) {
-        self.running.update(|running| running.stopping = true);
         // Such a peer sends no more calls, and a failed write would end the wait for its handlers.
-        if self.running.read(|running| running.draining) {
-            return;
+        if !self.running.read(|running| running.draining) {
+            self.push(Outbound::GoAway(Status::new(Code::Unavailable, "the server is shutting down")));
         }
-        self.push(Outbound::GoAway(Status::new(Code::Unavailable, "the server is shutting down")));
+        // The go-away precedes each refusal, so the peer knows to send those calls elsewhere.
+        self.running.update(|running| running.stopping = true);
     }
 
     /// Waits until no call runs and every reply is written.
