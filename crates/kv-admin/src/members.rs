@@ -199,8 +199,12 @@ fn check_address(replica: &Replica<KvMachine>, address: &str, deadline: Instant)
         )));
     }
     match with_deadline(deadline, || look_up(address)) {
-        Ok(Err(error)) => Err(refused(format!("cannot look up {address}: {error}"))),
-        _ => Ok(()),
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(error)) if error.kind() != std::io::ErrorKind::TimedOut => {
+            Err(refused(format!("cannot look up {address}: {error}")))
+        }
+        // The lookup goes on, and its answer serves the next attempt.
+        Ok(Err(_)) | Err(_) => Err(again(format!("the lookup of {address} is still in progress"))),
     }
 }
 

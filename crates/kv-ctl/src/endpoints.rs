@@ -122,6 +122,15 @@ impl Endpoint {
         Endpoint { address, found }
     }
 
+    /// Looks up all names at the same time.
+    pub(crate) fn all(addresses: impl IntoIterator<Item = String>) -> Vec<Endpoint> {
+        let addresses = Vec::from_iter(addresses);
+        if addresses.iter().all(|address| address.parse::<SocketAddr>().is_ok()) {
+            return addresses.into_iter().map(Endpoint::new).collect();
+        }
+        at_once(&addresses, |address| Endpoint::new(address.clone()))
+    }
+
     /// The status of the node, or why it does not answer.
     pub(crate) fn status(&self, clerk: &BlockingClerk) -> Result<Identified, String> {
         let mut problem = String::new();
@@ -191,6 +200,14 @@ impl Endpoint {
             self.address
         ))
     }
+}
+
+/// Calls `ask` for each item, on a thread of its own.
+pub(crate) fn at_once<T: Sync, R: Send>(items: &[T], ask: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    std::thread::scope(|scope| {
+        let asked: Vec<_> = items.iter().map(|item| scope.spawn(|| ask(item))).collect();
+        asked.into_iter().map(|thread| thread.join().expect("asking a node does not panic")).collect()
+    })
 }
 
 /// The clients that a port is for, if it answers them.

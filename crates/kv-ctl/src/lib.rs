@@ -192,8 +192,7 @@ impl Session {
             let message = format!("a connection to {} with TLS needs --tls-ca", address.text);
             return Err(CtlError::Usage(message));
         }
-        let endpoints: Vec<Endpoint> =
-            endpoints.into_iter().map(|address| Endpoint::new(address.text)).collect();
+        let endpoints = Endpoint::all(endpoints.into_iter().map(|address| address.text));
         let mut timeout = Duration::from_millis(arguments.timeout_ms);
         if matches!(arguments.command, Command::Top { .. }) {
             timeout = timeout.min(top::TIMEOUT);

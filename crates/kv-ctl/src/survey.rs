@@ -11,7 +11,7 @@ use kv_protocol::command::{Health, NodeStatus, Role};
 use kv_protocol::wire::shards::{Listed, Report};
 
 use crate::causes;
-use crate::endpoints::Endpoint;
+use crate::endpoints::{Endpoint, at_once};
 
 /// One node in a [`Survey`].
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ impl Surveys {
             if is_one_shard && is_given(shard) {
                 return given.clone();
             }
-            Survey::take(clerk, &Vec::from_iter(shard.nodes.iter().cloned().map(Endpoint::new)))
+            Survey::take(clerk, &Endpoint::all(shard.nodes.clone()))
         });
         Surveys { given, report, shards }
     }
@@ -98,11 +98,11 @@ impl Survey {
         // An answer may name members that the first nodes do not know.
         let members = loop {
             let members = newest(&looks).map(|(_, status)| status.members.clone()).unwrap_or_default();
-            let unasked: Vec<Endpoint> = members
+            let unasked = members
                 .iter()
                 .filter(|member| !looks.iter().any(|it| it.id == Some(member.id) || it.address == member.rpc))
-                .map(|member| Endpoint::new(member.rpc.clone()))
-                .collect();
+                .map(|member| member.rpc.clone());
+            let unasked = Endpoint::all(unasked);
             if unasked.is_empty() {
                 break members;
             }
@@ -194,14 +194,6 @@ fn ask(clerk: &BlockingClerk, endpoints: &[Endpoint]) -> Vec<Look> {
         Look { id, address: endpoint.address.clone(), at: Instant::now(), cluster, status, vitals }
     };
     at_once(endpoints, ask_one)
-}
-
-/// Calls `ask` for each item, on a thread of its own.
-fn at_once<T: Sync, R: Send>(items: &[T], ask: impl Fn(&T) -> R + Sync) -> Vec<R> {
-    std::thread::scope(|scope| {
-        let asked: Vec<_> = items.iter().map(|item| scope.spawn(|| ask(item))).collect();
-        asked.into_iter().map(|thread| thread.join().expect("asking a node does not panic")).collect()
-    })
 }
 
 /// Returns the address and the answer of the node that knows the members best: the newest leader.

@@ -78,6 +78,12 @@ impl ServerAddress {
         ServerAddress { host, port, ..self.clone() }
     }
 
+    /// Waits for the name server, before a short timeout begins. A connect reuses a slow answer.
+    pub(crate) fn look_up(&self) -> Result<(), String> {
+        let found = fiber_runtime::net::lookup(&self.host, self.port);
+        found.map(drop).map_err(|error| format!("cannot connect to {self}: {error}"))
+    }
+
     pub fn without_login(&self) -> ServerAddress {
         ServerAddress { user: None, password: None, ..self.clone() }
     }

@@ -47,7 +47,7 @@ pub(super) fn run(session: &Session) -> Result<u8, CtlError> {
 
 /// Returns the revision of the new base. The timeout does not count while a writer is at work.
 fn await_base(session: &Session, shard: &Survey) -> Result<u64, String> {
-    let nodes = Vec::from_iter(shard.nodes.iter().map(|look| Endpoint::new(look.address.clone())));
+    let nodes = Endpoint::all(shard.nodes.iter().map(|look| look.address.clone()));
     let mut end = Instant::now() + session.timeout;
     loop {
         let mut problem = "no node writes the archive: see `kvctl status`".to_owned();

@@ -18,7 +18,7 @@ use ureq::unversioned::transport::{
 };
 use ureq::{Agent, Error};
 
-use crate::net::stream::Stream;
+use crate::net::stream::{self, Stream};
 
 /// Bytes of each of the two buffers of a connection.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -30,7 +30,8 @@ pub const MAX_CONNECTIONS: usize = 64;
 const AUTHORITIES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
-/// When a server has taken too long, or has sent too much. Then the request fails.
+/// When a server has taken too long, or has sent too much. Then the request fails. The lookup of
+/// the server's name does not count.
 #[derive(Clone, Copy, Debug)]
 pub enum Limit {
     /// For all that happens on a connection.
@@ -62,7 +63,7 @@ pub fn system_authorities() -> Option<PathBuf> {
     AUTHORITIES.iter().map(PathBuf::from).find(|path| path.exists())
 }
 
-/// [`Stream::connect`] looks the name up.
+/// [`Dialer`] looks the name up.
 #[derive(Debug)]
 struct NoLookup;
 
@@ -86,9 +87,14 @@ impl Connector for Dialer {
         let port = to.uri.port_u16().unwrap_or(if to.needs_tls() { 443 } else { 80 });
         let tls = self.tls.as_ref().filter(|_| to.needs_tls());
         let tls = tls.map(|tls| tls.for_server(host)).transpose().map_err(io::Error::other)?;
+        let (addresses, took) = stream::look_up(host, port)?;
+        let mut limit = self.limit;
+        if let Limit::Total { deadline, .. } = &mut limit {
+            *deadline += took;
+        }
         Ok(Some(Connection {
-            stream: Stream::connect(host, port, tls.as_ref(), self.limit.next_deadline())?,
-            limit: self.limit,
+            stream: Stream::connect_to(&addresses, tls.as_ref(), limit.next_deadline())?,
+            limit,
             buffers: LazyBuffers::new(BUFFER_BYTES, BUFFER_BYTES),
             received: 0,
             write_error: None,
@@ -142,5 +148,40 @@ impl Transport for Connection {
 
     fn is_tls(&self) -> bool {
         self.stream.is_encrypted()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fiber_runtime::net::TcpListener;
+    use fiber_runtime::sim::{Host, Sim, network};
+
+    use super::*;
+
+    #[test]
+    fn a_slow_lookup_counts_against_no_timeout() {
+        const TIMEOUT: Duration = Duration::from_secs(2);
+        let serve = || {
+            let listener = TcpListener::bind("0.0.0.0:80").unwrap();
+            let mut connections = Vec::new();
+            while let Ok((mut connection, _)) = listener.accept() {
+                connection.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
+                connections.push(connection);
+            }
+        };
+        let ask = || {
+            let total = Limit::Total { deadline: time::now() + TIMEOUT, received_bytes: 1000 };
+            for limit in [total, Limit::Idle(TIMEOUT)] {
+                assert_eq!(agent(None, limit).get("http://server/").call().unwrap().status(), 204);
+                time::sleep(100 * TIMEOUT);
+            }
+            Stream::connect("server", 80, None, time::now() + TIMEOUT).unwrap();
+        };
+        Sim::new(1).run(|| {
+            let [client, server] = ["client", "server"].map(Host::new);
+            network::set_lookup_time(&client, 10 * TIMEOUT);
+            server.spawn(serve).detach();
+            client.spawn(ask).join().unwrap();
+        });
     }
 }

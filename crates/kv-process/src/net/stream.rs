@@ -1,7 +1,7 @@
 //! The bytes of a client's connection, plain or encrypted.
 
 use std::io::{self, IoSlice, Read, Write};
-use std::net::Shutdown;
+use std::net::{Shutdown, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -55,12 +55,22 @@ impl Stream {
         Ok(Stream { socket, traffic: Some(traffic) })
     }
 
-    /// The client's end of a connection, before `deadline`.
+    /// The client's end of a connection, before `deadline`. The time of the name's lookup is added
+    /// to the deadline.
     ///
     /// # Errors
     /// The server cannot be reached, or the handshake failed.
     pub fn connect(host: &str, port: u16, tls: Option<&ClientTls>, deadline: Instant) -> io::Result<Stream> {
-        let stream = TcpStream::connect_until((host, port), Some(deadline))?;
+        let (addresses, took) = look_up(host, port)?;
+        Stream::connect_to(&addresses, tls, deadline + took)
+    }
+
+    pub(super) fn connect_to(
+        addresses: &[SocketAddr],
+        tls: Option<&ClientTls>,
+        deadline: Instant,
+    ) -> io::Result<Stream> {
+        let stream = TcpStream::connect_until(addresses, Some(deadline))?;
         stream.set_nodelay(true)?;
         let socket = match tls {
             None => Socket::Plain(stream),
@@ -235,4 +245,12 @@ impl Write for &Stream {
             Socket::Tls(stream) => (&mut &**stream).flush(),
         }
     }
+}
+
+/// Returns the addresses of `host`, and how long the resolver has taken. A slow name server says
+/// nothing about the server, so that time counts against no timeout.
+pub(super) fn look_up(host: &str, port: u16) -> io::Result<(Vec<SocketAddr>, Duration)> {
+    let began = time::now();
+    let addresses = fiber_runtime::net::lookup(host, port)?;
+    Ok((addresses, time::now().saturating_duration_since(began)))
 }

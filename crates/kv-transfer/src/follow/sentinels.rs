@@ -121,6 +121,7 @@ impl Sentinel {
 
     /// Connects, and runs `body` within a short time.
     fn visit<T>(&self, body: impl FnOnce(&mut Server) -> Result<T, String>) -> Result<T, String> {
+        self.address.look_up()?;
         in_time(&self.address, || body(&mut open(&self.address)?))
     }
 
@@ -136,7 +137,8 @@ impl Sentinel {
 
     /// Whether anything answers at its address.
     pub(super) fn answers(&self) -> bool {
-        in_time(&self.address, || Server::open(self.address.without_login())?.ask(&["PING"])).is_ok()
+        let ping = || Server::open(self.address.without_login())?.ask(&["PING"]);
+        self.address.look_up().and_then(|()| in_time(&self.address, ping)).is_ok()
     }
 
     /// # Errors

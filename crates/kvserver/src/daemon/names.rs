@@ -3,11 +3,11 @@
 use std::io;
 use std::time::Duration;
 
-use fiber_runtime::{time, with_deadline};
+use fiber_runtime::{FiberBuilder, time};
 use kv_config::{Config, NodeAddresses, look_up};
 use kv_node::error::NodeError;
 
-/// How long a node tries to look up its own name before it gives up.
+/// How long a node retries a failed lookup of its own name. A slow lookup is never cut short.
 const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Pause between two such lookups.
@@ -22,10 +22,15 @@ pub(super) fn listen_addresses(config: &Config, id: u64) -> Result<NodeAddresses
     let Some(own) = config.settings.advertised.get(&id).filter(|own| own.is_listened_on) else {
         return Ok(addresses);
     };
+    // Slow lookups of the peers run beside the own one. The channels reuse their answers.
+    for peer in config.nodes.keys().filter(|peer| **peer != id).filter_map(|peer| config.member(*peer)) {
+        let ask = move || drop(look_up(&peer.rpc));
+        FiberBuilder::new().name("look-up-peer").spawn(ask).detach();
+    }
     let end = time::now() + OWN_NAME_TIMEOUT;
     let mut is_said = false;
     let ip = loop {
-        match with_deadline(end, || look_up(&own.rpc)).unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        match look_up(&own.rpc) {
             Ok(found) => break found[0].ip(),
             Err(source) if time::now() + PAUSE >= end => {
                 let source = io::Error::new(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fiber_rpc::{ChannelConfig, Pool, PoolConfig};
 use fiber_runtime::{Runtime, time};
 use kv_client::Credentials;
-use kv_config::Config;
+use kv_config::{Config, look_up};
 use kv_node::auth::certificates;
 use kv_node::auth::users::load_secret;
 use kv_node::error::NodeError;
@@ -154,6 +154,9 @@ fn asker(config: Config, own: NodeId, channel: ChannelConfig, credentials: Crede
     let pool = Arc::new(pool.with_login(credentials.into_login(Some(own.0))));
     move |id: NodeId, address: &str| {
         let target = target_at(address).ok_or_else(|| format!("{address:?} is not an address"))?;
+        // A slow name server must not make a running member look dead. The channel reuses a slow
+        // answer.
+        look_up(address).map_err(|error| format!("cannot look up {address}: {error}"))?;
         ask_over(
             pool.channel_to(&target),
             &config,

@@ -104,6 +104,12 @@ pub(crate) fn inject(run: &Run) {
             kinds.push(fault("lost-object", |cluster, _| cluster.archive().harm()));
         }
     }
+    if cluster.layout.uses_names {
+        kinds.push(Fault {
+            begins: Begins::AloneOnShard,
+            ..fault("slow-lookups", crate::slow_lookups::inject)
+        });
+    }
     let end = trace::now() + FAULT_TIME;
     let turn = RwLock::new(());
     let has_bursts = one_in(3);

@@ -47,6 +47,7 @@ mod scenario;
 mod seeds;
 #[allow(dead_code, reason = "two test programs share it")]
 mod simulate;
+mod slow_lookups;
 #[allow(dead_code, reason = "two test programs share it")]
 mod trace;
 mod traffic;

@@ -90,6 +90,7 @@ const RARE_PATHS: &[&str] = &[
     "a moment is restored",
     "a moment is in a gap",
     "fault lost-object",
+    "fault slow-lookups",
     "mishap wrong-clock",
     "mishap lost-object",
     "mishap copy",
