@@ -30,6 +30,9 @@ LIBRARY = "#!lua name=%s\nredis.register_function('%s', function() return 7 end)
 # Ten times the keys of a batch, and ten times the programs of a request.
 KEYS, PROGRAMS = 40_960, 10_240
 
+# All users travel as one record, which each ACL SETUSER writes anew.
+USERS = 2000
+
 
 def kvctl(moon: Moon, *words: object) -> tuple[int, str]:
     """Returns the exit status and all output."""
@@ -247,7 +250,7 @@ def torn_backup(machine: Machine, program: str) -> None:
         client("FLUSHALL")
         whole = file.read_bytes()
         boundary = whole.index(b"\r\n*", len(whole) // 2) + 2
-        for damaged in (whole[:9], whole[:boundary], whole[:-1], whole.replace(b"short:77", b"short:7x"), whole[: boundary + 9]):
+        for damaged in (whole[:9], whole[:boundary], whole[:-1], whole.replace(b"short:77", b"short:7x"), whole[: boundary + 2] + b"\n"):
             file.write_bytes(damaged)
             expect(moon, 1, "begins as a backup", "import", file)
         assert held(client, 4) == {}
@@ -336,22 +339,22 @@ def tenfold(machine: Machine, program: str) -> None:
     """Each tool has ten times the keys and bytes of a batch, the programs of a request, and the databases of the store."""
     redis, moon = Redis(machine, program, "--databases", 160), Moon(machine)
     source, client = redis.client(), moon.client()
-    count = int(os.environ.get("PROGRAMS", PROGRAMS))
     send(source, [["SET", f"short:{number}", number] for number in range(KEYS)])
     send(source, [["SET", f"page:{number}", noise(1 << 20)] for number in range(40)])
-    send(source, [["FUNCTION", "LOAD", LIBRARY % (f"f{number}", f"f{number}")] for number in range(count)])
+    send(source, [["FUNCTION", "LOAD", LIBRARY % (f"f{number}", f"f{number}")] for number in range(PROGRAMS)])
     send(source, [command for number in reversed(range(160)) for command in (["SELECT", number], ["RPUSH", "list", number])])
     keys = held(source, 16)
 
     def has_all(server: Client) -> None:
-        assert held(server, 16) == keys and len(server("FUNCTION", "LIST")) == count
+        assert held(server, 16) == keys and len(server("FUNCTION", "LIST")) == PROGRAMS
 
     expect(moon, 1, "144 keys in databases from 16 on", "import", redis.url)
     expect(moon, 0, "144 keys", "import", redis.url, "--skip-others")
     has_all(client)
     expect(moon, 0, "with the same value", "import", redis.url, "--skip-others", "--keep-existing")
-    digests = send(client, [["SCRIPT", "LOAD", f"return {number}"] for number in range(count)])
-    send(client, [["ACL", "SETUSER", f"user{number}", "on", "nopass", "+ping"] for number in range(count)])
+    digests = send(client, [["SCRIPT", "LOAD", f"return {number}"] for number in range(PROGRAMS)])
+    for number in range(USERS):
+        client("ACL", "SETUSER", f"user{number}", "on", "nopass", "+ping")
     backup = machine.directory / "all.backup"
     expect(moon, 0, "", "backup", backup)
     expect(moon, 0, "", "export", machine.directory / "all.rdb")
@@ -364,7 +367,7 @@ def tenfold(machine: Machine, program: str) -> None:
     expect(moon, 0, str(len(keys)), "restore", backup, "--users")
     expect(moon, 0, "with the same value", "restore", backup, "--keep-existing")
     has_all(client)
-    assert all(client("SCRIPT", "EXISTS", *digests)) and len(client("ACL", "USERS")) == count + 1
+    assert all(client("SCRIPT", "EXISTS", *digests)) and len(client("ACL", "USERS")) == USERS + 1
 
     moon = Moon(machine)
     send(source, [command for number in range(16, 160) for command in (["SELECT", number], ["FLUSHDB"])])

@@ -127,8 +127,9 @@ pub(crate) fn resembles(mut file: &File, path: &Path) -> io::Result<bool> {
     let mut records = Records::new();
     while let part @ [_, ..] = input.fill_buf()? {
         let length = part.len();
-        if records.add(part, |_| Ok(())).is_err() {
-            return Ok(false);
+        if let Err(error) = records.add(part, |_| Ok(())) {
+            // Any other error is damage.
+            return Ok(error.kind() != io::ErrorKind::Unsupported);
         }
         input.consume(length);
     }
@@ -214,7 +215,8 @@ impl Records {
                     }
                     (b"PEXPIREAT", 3) => {}
                     _ => {
-                        return Err(io::Error::other(
+                        return Err(io::Error::new(
+                            io::ErrorKind::Unsupported,
                             "the backup has a command that this release does not know",
                         ));
                     }

@@ -71,6 +71,16 @@ impl Info {
         Some(most.saturating_sub(self.number("used_memory")?.saturating_sub(uncounted)))
     }
 
+    /// Whether the policy of the server may choose one of its keys for eviction.
+    pub(crate) fn may_evict(&self) -> bool {
+        let has_ttls = |line: &str| line.starts_with("db") && !line.contains(",expires=0,");
+        match self.field("maxmemory_policy") {
+            Some("noeviction") => false,
+            Some(policy) if policy.starts_with("volatile") => self.0.lines().any(has_ttls),
+            _ => true,
+        }
+    }
+
     /// Whether the server is a cache at its limit, whose clients expect evictions.
     pub(crate) fn has_evicted(&self) -> bool {
         self.number("evicted_keys").is_some_and(|keys| keys > 0)
@@ -211,6 +221,15 @@ impl Info {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_volatile_policy_evicts_only_keys_with_a_ttl() {
+        let may_evict = |policy: &str, ttls: u64| {
+            Info::with(&format!("maxmemory_policy:{policy} db0:keys=9,expires={ttls},avg_ttl=0")).may_evict()
+        };
+        assert!(may_evict("allkeys-lru", 0) && may_evict("volatile-lru", 1));
+        assert!(!may_evict("volatile-lru", 0) && !may_evict("noeviction", 1));
+    }
 
     #[test]
     fn a_server_that_has_a_part_of_the_data_says_so_in_info() {

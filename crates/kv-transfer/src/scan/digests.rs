@@ -1,16 +1,14 @@
 //! `Digests`: what the second pass has read, for a server whose counters do not distinguish a write
-//! from an expiry. A third pass compares the keys with them. They take about 60 bytes for each key.
+//! from an expiry. A third pass compares the keys with them. They take about 100 bytes for each key.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 
-use kv_process::runtime::date::unix_time;
 use kv_values::value::{Kind, Value};
 
-use super::reader::{Content, Entry, Reader};
+use super::reader::{Content, Entry, Reader, now_ms};
 
-/// How far two deadlines may differ and be the same. Each is a TTL that was added to the time of
-/// its request.
+/// How far the clock of the server may be from that of kvctl, or fall behind it between two passes.
 const SLACK_MS: u64 = 2000;
 
 #[derive(Default)]
@@ -23,8 +21,10 @@ pub(super) struct Digests {
 /// Times are in milliseconds since 1970, and `u64::MAX` without a TTL.
 struct Digest {
     value: u64,
+    /// The earliest and the latest time of the deadline, which is only known as a TTL.
     deadline: u64,
-    /// When the key or its first field expires.
+    latest_deadline: u64,
+    /// The earliest time at which the key or its first field expires.
     first_expiry: u64,
     is_seen_again: bool,
 }
@@ -41,7 +41,7 @@ impl Digests {
                 return Ok(false);
             }
         }
-        Ok(self.has_only_expired_rest(unix_time().as_millis() as u64))
+        Ok(self.has_only_expired_rest(now_ms()))
     }
 
     fn matches(&mut self, entry: &Entry) -> bool {
@@ -49,8 +49,10 @@ impl Digests {
         let name = self.name(entry);
         let Some(before) = self.keys.get_mut(&name) else { return false };
         before.is_seen_again = true;
-        let has_lost_fields = before.first_expiry < before.deadline.min(entry.asked_ms + SLACK_MS);
-        (before.value == now.value || has_lost_fields) && before.deadline.abs_diff(now.deadline) <= SLACK_MS
+        let has_lost_fields = before.first_expiry < before.deadline.min(entry.answered_ms + SLACK_MS);
+        let gap_ms =
+            before.deadline.max(now.deadline).saturating_sub(before.latest_deadline.min(now.latest_deadline));
+        (before.value == now.value || has_lost_fields) && gap_ms <= SLACK_MS
     }
 
     /// Whether each key that the third pass has not found may have expired by `now_ms`.
@@ -63,7 +65,9 @@ impl Digests {
     }
 
     fn digest(&self, entry: &Entry) -> Digest {
-        let deadline = entry.ttl_ms.map_or(u64::MAX, |ttl_ms| entry.asked_ms.saturating_add(ttl_ms));
+        let deadline_from =
+            |time_ms: u64| entry.ttl_ms.map_or(u64::MAX, |ttl_ms| time_ms.saturating_add(ttl_ms));
+        let deadline = deadline_from(entry.asked_ms);
         let mut first_expiry = deadline;
         let value = match &entry.content {
             Content::Value(Value::String(string)) => self.hasher.hash_one(string),
@@ -81,7 +85,13 @@ impl Digests {
             // The cluster has not got it.
             Content::Length(_) | Content::Foreign(_) => 0,
         };
-        Digest { value, deadline, first_expiry, is_seen_again: false }
+        Digest {
+            value,
+            deadline,
+            latest_deadline: deadline_from(entry.answered_ms),
+            first_expiry,
+            is_seen_again: false,
+        }
     }
 }
 
@@ -101,6 +111,7 @@ mod tests {
             content: Content::Value(Value::String(value.into())),
             ttl_ms: (ttl > 0).then_some(ttl * 1000),
             asked_ms,
+            answered_ms: asked_ms + 5000,
         };
         let mut digests = Digests::default();
         first.iter().for_each(|key| digests.add(&entry(*key, 0)));
@@ -109,9 +120,11 @@ mod tests {
 
     #[test]
     fn only_an_expiry_leaves_the_keys_the_same() {
-        let (lasting, session) = (("a", "1", 0), ("b", "2", 40));
+        let lasting = ("a", "1", 0);
+        let session = ("b", "2", 40);
         let first = [lasting, ("b", "2", 100), ("c", "3", 10)];
         assert!(is_same(&first, &[lasting, session, lasting]));
+        assert!(is_same(&first, &[lasting, ("b", "2", 44)]), "the first reply may have been late");
         for later in [
             &[lasting][..],
             &[session],

@@ -49,8 +49,9 @@ pub(super) struct Entry {
     pub(super) key: Bytes,
     pub(super) content: Content,
     pub(super) ttl_ms: Option<u64>,
-    /// When the TTL was asked for, in milliseconds since 1970.
+    /// When the TTL was asked for, and when its reply had arrived, in milliseconds since 1970.
     pub(super) asked_ms: u64,
+    pub(super) answered_ms: u64,
 }
 
 pub(super) enum Content {
@@ -129,7 +130,7 @@ impl<'a> Reader<'a> {
             self.measure(keys)?;
         }
         if self.needs_parts()? && self.pass == Pass::Values {
-            return Ok(Some(Vec::from_iter(self.read_in_parts()?)));
+            return self.read_in_parts().map(Some);
         }
         let most = self.window();
         let mut bytes = 0;
@@ -238,8 +239,8 @@ impl<'a> Reader<'a> {
         ))
     }
 
-    /// Reads the next value, which is a string. Returns `None` if it has expired.
-    fn read_in_parts(&mut self) -> Result<Option<Entry>, String> {
+    /// Reads the next value, which is a string. Returns no entry if it has expired.
+    fn read_in_parts(&mut self) -> Result<Vec<Entry>, String> {
         let Measured { key, shape } = self.measured.pop_front().expect("a key is measured");
         let bytes = self.reply_bytes(&shape);
         let mut value = Vec::with_capacity(bytes);
@@ -248,9 +249,9 @@ impl<'a> Reader<'a> {
             let part = self.redis.ask(cmd("GETRANGE").arg(&key[..]).arg(start).arg(start + window - 1))?;
             value.extend(typed::<Vec<u8>>(part)?);
         }
-        let asked_ms = unix_time().as_millis() as u64;
+        let asked_ms = now_ms();
         let ttl = typed(self.redis.ask(cmd("PTTL").arg(&key[..]))?)?;
-        Ok(self.entry(key, Content::Value(Value::String(value.into())), ttl, asked_ms))
+        Ok(self.entries(vec![(key, Content::Value(Value::String(value.into())), ttl)], asked_ms))
     }
 
     /// Reads the values of keys that still exist. A value is the last reply for its key, so no
@@ -265,9 +266,9 @@ impl<'a> Reader<'a> {
                 pipeline.add(&[command, key]);
             }
         }
-        let asked_ms = unix_time().as_millis() as u64;
+        let asked_ms = now_ms();
         pipeline.send(&mut self.redis)?;
-        let mut entries = Vec::with_capacity(keys.len());
+        let mut found = Vec::with_capacity(keys.len());
         for Measured { key, shape } in keys {
             let ttl = if self.pass == Pass::Values { typed(self.redis.reply()?)? } else { -1 };
             let reply = self.command(&shape).map(|_| self.redis.reply()).transpose()?;
@@ -284,20 +285,29 @@ impl<'a> Reader<'a> {
                 (Shape::Foreign(kind), None) => Content::Foreign(kind),
                 (Shape::Collection(_), None) => unreachable!("each pass reads a collection"),
             };
-            entries.extend(self.entry(key, content, ttl, asked_ms));
+            found.push((key, content, ttl));
         }
-        Ok(entries)
+        Ok(self.entries(found, asked_ms))
     }
 
-    /// Returns `None` if the reply `ttl` of `PTTL` says that the key has expired, or was removed.
-    fn entry(&self, key: Bytes, content: Content, ttl: i64, asked_ms: u64) -> Option<Entry> {
-        let ttl_ms = match ttl {
-            -1 => None,
-            1.. => Some(ttl as u64),
-            _ => return None,
+    /// Takes keys with the replies of `PTTL`, and leaves out those that have expired or are removed.
+    fn entries(&self, found: Vec<(Bytes, Content, i64)>, asked_ms: u64) -> Vec<Entry> {
+        let answered_ms = now_ms();
+        let entry = |(key, content, ttl): (Bytes, Content, i64)| {
+            let ttl_ms = match ttl {
+                -1 => None,
+                1.. => Some(ttl as u64),
+                _ => return None,
+            };
+            Some(Entry { database: self.database, key, content, ttl_ms, asked_ms, answered_ms })
         };
-        Some(Entry { database: self.database, key, content, ttl_ms, asked_ms })
+        found.into_iter().filter_map(entry).collect()
     }
+}
+
+/// Returns the milliseconds since 1970.
+pub(super) fn now_ms() -> u64 {
+    unix_time().as_millis() as u64
 }
 
 /// Commands that are sent together.
@@ -330,8 +340,7 @@ fn room(watch: &Watch) -> Option<usize> {
 /// evicts anyway may evict for a reply, too.
 fn protected_room(watch: &Watch) -> Option<usize> {
     let info = watch.info();
-    let evicts = info.field("maxmemory_policy") != Some("noeviction");
-    room(watch).filter(|_| evicts && !(watch.accepts_changes && info.has_evicted()))
+    room(watch).filter(|_| info.may_evict() && !(watch.accepts_changes && info.has_evicted()))
 }
 
 /// # Errors
