@@ -250,7 +250,7 @@ def torn_backup(machine: Machine, program: str) -> None:
         client("FLUSHALL")
         whole = file.read_bytes()
         boundary = whole.index(b"\r\n*", len(whole) // 2) + 2
-        for damaged in (whole[:9], whole[:boundary], whole[:-1], whole.replace(b"short:77", b"short:7x"), whole[: boundary + 2] + b"\n"):
+        for damaged in (whole[:9], whole[:-1], whole.replace(b"short:77", b"short:7x"), whole[: boundary + 2] + b"\n", whole[:boundary]):
             file.write_bytes(damaged)
             expect(moon, 1, "begins as a backup", "import", file)
         assert held(client, 4) == {}
