@@ -23,7 +23,7 @@ pub enum Scope {
 pub struct SharedSetting {
     pub key: &'static str,
     pub scope: Scope,
-    /// The same for all ways to write the value.
+    /// The value in a form that does not depend on how it was written.
     pub value: String,
 }
 
