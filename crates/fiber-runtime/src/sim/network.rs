@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use super::Host;
 use crate::engine::clock::saturating_nanos;
-use crate::engine::network::Network;
+use crate::engine::network::{Defects, Network};
 use crate::engine::scheduler::simulated::SimState;
 
 /// Sets how long a packet travels one way, also within a host. The seed draws a time for each
@@ -72,12 +72,43 @@ pub fn cut(from: &Host, to: &Host) {
     with_network(|network| network.cut((from.id(), to.id())));
 }
 
-/// Ends the [`cut`] of one direction.
+/// Lets one direction drop packets of more than `bytes`, as a tunnel with a wrong MTU does. A longer
+/// write stalls its direction of its connection until [`heal`]. Other connections go on.
+pub fn limit_packets(from: &Host, to: &Host, bytes: usize) {
+    with_defects(from, to, |defects| defects.max_packet_bytes = Some(bytes));
+}
+
+/// Limits the throughput of each connection in one direction, until [`heal`].
+///
+/// # Panics
+/// If `bytes_per_second` is zero.
+pub fn limit_rate(from: &Host, to: &Host, bytes_per_second: u64) {
+    assert!(bytes_per_second > 0, "a link without throughput is a cut");
+    with_defects(from, to, |defects| defects.bytes_per_second = Some(bytes_per_second));
+}
+
+/// Lets one direction lose packets, until [`heal`]. A lost packet is retransmitted after 200 ms, and
+/// after twice the time with each further loss. Later bytes of its connection wait for it.
+///
+/// # Panics
+/// If `percent` is 100 or more.
+pub fn lose_packets(from: &Host, to: &Host, percent: u8) {
+    assert!(percent < 100, "a link that loses {percent} % is a cut");
+    with_defects(from, to, |defects| defects.loss_percent = percent);
+}
+
+/// Stalls one of the connections between two hosts, as a firewall that has forgotten it does. The
+/// seed chooses it. [`heal`] frees each direction. Returns false if there is no connection.
+pub fn stall_connection(one: &Host, other: &Host) -> bool {
+    with_network(|network| network.stall_connection(one.id(), other.id()))
+}
+
+/// Ends the [`cut`] of one direction, and its limits, losses and stalls.
 pub fn heal(from: &Host, to: &Host) {
     with_network(|network| network.heal((from.id(), to.id())));
 }
 
-/// Ends every [`cut`].
+/// Does what [`heal`] does, for all links.
 pub fn heal_all() {
     with_network(Network::heal_all);
 }
@@ -87,8 +118,12 @@ pub fn reset(one: &Host, other: &Host) {
     with_network(|network| network.reset(one.id(), other.id()));
 }
 
-fn with_network<T>(change: impl FnOnce(&mut Network) -> T) {
-    SimState::with_current(|_, sim| sim.with_network(change)).expect("sim::network is used in a simulation");
+fn with_network<T>(change: impl FnOnce(&mut Network) -> T) -> T {
+    SimState::with_current(|_, sim| sim.with_network(change)).expect("sim::network is used in a simulation")
+}
+
+fn with_defects(from: &Host, to: &Host, change: impl FnOnce(&mut Defects)) {
+    with_network(|network| change(network.defects.entry((from.id(), to.id())).or_default()));
 }
 
 fn nanos(latency: &RangeInclusive<Duration>) -> RangeInclusive<u64> {

@@ -23,11 +23,15 @@ impl Network {
 
     pub(crate) fn heal(&mut self, link: Link) {
         self.cuts.remove(&link);
+        self.defects.remove(&link);
+        self.stalled.retain(|from, to| (from.host, *to) != link);
         self.retransmit();
     }
 
     pub(crate) fn heal_all(&mut self) {
         self.cuts.clear();
+        self.defects.clear();
+        self.stalled.clear();
         self.retransmit();
     }
 
@@ -90,6 +94,7 @@ impl Network {
         if !self.carries((id.host, peer.host)) || self.held.iter().any(is_own) {
             self.take_packets(is_own);
         }
+        self.stalled.remove(&id);
         self.send(id, peer, Segment::Reset);
     }
 

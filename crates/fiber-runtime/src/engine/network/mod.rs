@@ -13,8 +13,10 @@
 //! - [`socket`]: the state of a socket. [`calls`]: what a program does with it.
 //! - [`output`]: the send queue. [`orphans`]: what a close leaves. [`ports`]: who may bind.
 //! - [`packets`]: what travels, and what happens when it arrives. [`faults`]: cuts and crashes.
+//! - [`defects`]: links that half work.
 
 mod calls;
+mod defects;
 mod faults;
 mod orphans;
 mod output;
@@ -32,6 +34,7 @@ use std::time::Duration;
 
 use slab::Slab;
 
+pub(crate) use self::defects::Defects;
 use self::orphans::{Orphan, Orphans};
 use self::packets::{Event, Packet};
 use self::ports::Claim;
@@ -54,7 +57,7 @@ pub(crate) type Link = (HostId, HostId);
 ///
 /// # Invariants
 /// `events` is sorted by time. The packets for one socket arrive in the order in which they were
-/// sent. A packet is in `held` only while its link does not carry.
+/// sent. A packet is in `held` only while its link does not carry, or its sender is stalled.
 pub(crate) struct Network {
     now: u64,
     /// A sequence of its own, so that traffic does not change what user code draws.
@@ -66,6 +69,9 @@ pub(crate) struct Network {
     events: VecDeque<(u64, Event)>,
     held: Vec<Packet>,
     cuts: BTreeSet<Link>,
+    pub(crate) defects: BTreeMap<Link, Defects>,
+    /// The sockets whose packets are held, each with the host of its peer.
+    stalled: BTreeMap<SocketId, HostId>,
     pub(crate) latency_nanos: RangeInclusive<u64>,
     pub(crate) link_latency_nanos: BTreeMap<Link, RangeInclusive<u64>>,
     /// Bytes that a new connection takes in each direction before a write waits for the reader.
@@ -106,6 +112,8 @@ impl Network {
             events: VecDeque::new(),
             held: Vec::new(),
             cuts: BTreeSet::new(),
+            defects: BTreeMap::new(),
+            stalled: BTreeMap::new(),
             latency_nanos: DEFAULT_LATENCY_NANOS,
             link_latency_nanos: BTreeMap::new(),
             splits: true,

@@ -72,9 +72,21 @@ impl Network {
     }
 
     pub(super) fn send(&mut self, from: SocketId, to: SocketId, segment: Segment) {
-        let mut due = self.draw_arrival((from.host, to.host));
+        match (self.packet_bytes((from.host, to.host)), &segment) {
+            (Some(size), Segment::Data(bytes)) if bytes.len() > size => {
+                bytes.chunks(size).for_each(|part| self.send_packet(from, to, Segment::Data(part.to_vec())));
+            }
+            _ => self.send_packet(from, to, segment),
+        }
+    }
+
+    fn send_packet(&mut self, from: SocketId, to: SocketId, segment: Segment) {
+        let link = (from.host, to.host);
+        let bytes = if let Segment::Data(bytes) = &segment { bytes.len() } else { 0 };
+        let transmission = self.transmission_nanos(link, bytes);
+        let mut due = self.draw_arrival(link);
         if let Ok(receiver) = self.socket(to) {
-            due = due.max(receiver.last_arrival);
+            due = due.max(receiver.last_arrival).saturating_add(transmission);
             receiver.last_arrival = due;
         }
         self.schedule(due, Event::Arrival(Packet::Segment { from, to, segment }));
@@ -88,12 +100,13 @@ impl Network {
     fn draw_arrival(&self, link: Link) -> u64 {
         let latency = self.link_latency_nanos.get(&link).unwrap_or(&self.latency_nanos);
         let jitter = self.random.below_or_equal(latency.end() - latency.start());
-        self.now.saturating_add(latency.start() + jitter)
+        self.now.saturating_add(latency.start() + jitter).saturating_add(self.draw_loss_nanos(link))
     }
 
     fn carry_out(&mut self, event: Event) -> Result<(), c_int> {
+        let stalls = matches!(&event, Event::Arrival(packet) if self.stalls(packet));
         match event {
-            Event::Arrival(packet) if !self.carries(packet.link()) => self.held.push(packet),
+            Event::Arrival(packet) if stalls || !self.carries(packet.link()) => self.held.push(packet),
             Event::Arrival(Packet::Syn { client, server }) => {
                 let due = self.draw_arrival((server, client.host));
                 self.schedule(due, Event::Arrival(Packet::SynReply { client, server }));

@@ -101,3 +101,57 @@ fn keepalive_survives_a_short_cut_and_detects_a_crash() {
         assert_eq!(time::now() - began, 19 * SECOND);
     });
 }
+
+#[test]
+fn a_long_packet_stalls_its_direction_until_the_link_heals() {
+    explore(SEEDS, || {
+        let Pair { client, server, mut near, mut far, listener: _listener, .. } = pair();
+        network::set_splits(false);
+        network::limit_packets(&client, &server, 4);
+        near.write_all(b"one ").unwrap();
+        near.write_all(b"three ").unwrap();
+        near.write_all(b"two").unwrap();
+        far.write_all(b"a long answer").unwrap();
+        assert_reads(&near, "a long answer", Some(ErrorKind::TimedOut));
+        assert_reads(&far, "one ", Some(ErrorKind::TimedOut));
+        connect(&client).unwrap();
+        network::heal(&client, &server);
+        assert_reads(&far, "three two", Some(ErrorKind::TimedOut));
+    });
+}
+
+#[test]
+fn a_stalled_connection_holds_both_directions_and_no_new_connection() {
+    explore(SEEDS, || {
+        let Pair { client, server, mut near, mut far, listener: _listener, .. } = pair();
+        assert!(network::stall_connection(&client, &server));
+        near.write_all(b"there").unwrap();
+        far.write_all(b"back").unwrap();
+        assert_reads(&far, "", Some(ErrorKind::TimedOut));
+        assert_reads(&near, "", Some(ErrorKind::TimedOut));
+        connect(&client).unwrap();
+        network::heal_all();
+        assert_reads(&far, "there", Some(ErrorKind::TimedOut));
+        assert_reads(&near, "back", Some(ErrorKind::TimedOut));
+    });
+}
+
+#[test]
+fn narrow_and_lossy_links_deliver_all_bytes_in_order_and_late() {
+    let defects: [fn(&Host, &Host); 2] =
+        [|from, to| network::limit_rate(from, to, 50_000), |from, to| network::lose_packets(from, to, 50)];
+    for (defect, at_least) in defects.into_iter().zip([2 * SECOND, SECOND / 5]) {
+        explore(SEEDS, move || {
+            let Pair { client, server, mut near, mut far, .. } = pair();
+            defect(&client, &server);
+            let sent = Vec::from_iter((0..100_000_u32).map(|place| (place % 251) as u8));
+            let began = time::now();
+            near.write_all(&sent).unwrap();
+            drop(near);
+            let mut received = Vec::new();
+            far.set_read_timeout(None).unwrap();
+            far.read_to_end(&mut received).unwrap();
+            assert!(received == sent && time::now() - began >= at_least);
+        });
+    }
+}
