@@ -2,12 +2,15 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use super::Channel;
+
 #[derive(Default)]
 pub(super) struct Counters {
     pub(super) calls: AtomicU64,
     pub(super) connects: AtomicU64,
     pub(super) connect_failures: AtomicU64,
     pub(super) pings: AtomicU64,
+    pub(super) progress_reports: AtomicU64,
     pub(super) late_replies: AtomicU64,
     pub(super) state_changes: AtomicU64,
 }
@@ -16,6 +19,16 @@ impl Counters {
     pub(super) fn add(counter: &AtomicU64) {
         // Relaxed: statistics order nothing.
         counter.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+impl Channel {
+    /// Returns how often a server has reported that bytes of this channel arrive. It does so up to
+    /// four times a second while it receives a long message, so the number tells a slow link from
+    /// a broken one.
+    pub fn progress_reports(&self) -> u64 {
+        // Relaxed: statistics order nothing.
+        self.shared().counters.progress_reports.load(Ordering::Relaxed)
     }
 }
 
