@@ -38,7 +38,7 @@ use std::collections::VecDeque;
 use super::message::{AppendRejection, ReadToken};
 use super::types::{Entry, EntryId, Index};
 
-/// Questions are appends after indices from here on. No log reaches them.
+/// Questions are appends after indices above this one. No log reaches them.
 pub(super) const QUESTIONS: Index = 1 << 61;
 
 /// How a peer is being replicated to.
@@ -156,6 +156,11 @@ impl Progress {
     /// In `Probe`: the bytes of the append without an answer.
     pub(super) fn probed_bytes(&self) -> u64 {
         self.probed.map_or(0, |(_, bytes)| bytes)
+    }
+
+    /// The bytes of the oldest append without an answer, or 0.
+    pub(super) fn oldest_bytes(&self) -> u64 {
+        self.window.sent.front().map_or(self.probed_bytes(), |(_, bytes)| *bytes)
     }
 
     /// Notes that an append with entries up to `last` (possibly none) was sent.

@@ -15,6 +15,11 @@ pub struct Failures {
     pub apply: Option<String>,
     /// A write to the log hangs.
     pub log: Option<String>,
+    /// Large messages do not pass between this node and the voters that the text names. Only a
+    /// leader notices that, and a node that has stepped down for it.
+    pub links: Option<String>,
+    /// This node has given up the leadership because of its slow disk, which is still slow.
+    pub has_slow_disk: bool,
     /// Why old entries were not read for a follower.
     pub log_read: Option<String>,
     /// The failures of snapshots.
@@ -25,9 +30,9 @@ impl<S: StateMachine> Replica<S> {
     /// Returns what fails or hangs while the replica runs. If it has stopped,
     /// [`ReplicaStatus::stopped`](super::ReplicaStatus::stopped) has the reason.
     pub fn failures(&self) -> Failures {
-        let Hangs { apply, log, .. } = self.shared.hangs.lock(|hangs| hangs.clone());
+        let Hangs { apply, log, links, has_slow_disk, .. } = self.shared.hangs.lock(|hangs| hangs.clone());
         let log_read = self.shared.log_read_failure.lock(|failure| failure.clone());
-        Failures { apply, log, log_read, snapshots: self.snapshot_failures() }
+        Failures { apply, log, links, has_slow_disk, log_read, snapshots: self.snapshot_failures() }
     }
 }
 
@@ -37,6 +42,9 @@ pub(super) struct Hangs {
     pub(super) apply: Option<String>,
     pub(super) log: Option<String>,
     pub(super) save: Option<String>,
+    pub(super) links: Option<String>,
+    pub(super) stands_back: bool,
+    pub(super) has_slow_disk: bool,
 }
 
 /// What the state machine does.

@@ -142,7 +142,7 @@ impl Preference {
             }
             let limit = self.election_timeout / 2 + transport.round_trip(member.id).unwrap_or_default() * 2;
             let is_fed = peer.is_some_and(|peer| peer.state == ReplicationState::Replicate);
-            let is_ready = is_fed && !core.is_peer_stalled(member.id);
+            let is_ready = is_fed && !core.is_peer_stalled(member.id) && core.has_sound_link(member.id);
             if !is_ready || now.saturating_duration_since(trial.heard.min(trial.round_began)) > limit {
                 trial.since = now;
             }

@@ -69,6 +69,14 @@ pub trait Transport: Send + Sync + 'static {
         None
     }
 
+    /// A number that grows at least once a second while `to` receives a long message of this node.
+    /// It tells a slow link from a broken one. Never blocks. By default `None`: a leader whose links
+    /// carry less than 32 KiB a second may step down then.
+    fn progress(&self, to: NodeId) -> Option<u64> {
+        let _ = to;
+        None
+    }
+
     /// Sends a piece of a snapshot to `chunk.to` and waits for the answer. Blocks the calling fiber
     /// only. If there is a [round-trip time](Transport::round_trip), several fibers may call it at
     /// once.

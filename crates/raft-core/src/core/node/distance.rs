@@ -48,6 +48,13 @@ pub(super) struct Distance {
     pub(super) holds_back: u32,
 }
 
+impl Distance {
+    /// The round-trip time in whole ticks.
+    pub(super) fn ticks(&self) -> u32 {
+        self.ticks
+    }
+}
+
 impl Core {
     /// Sets the round-trip time to the farthest voter, which is zero by default. `tick` is the
     /// length of a tick. Timeouts that wait for answers grow with it, and more rounds of reads are

@@ -41,7 +41,6 @@ pub(super) struct Leader {
     /// The first entry of this term.
     pub(super) first_index: Index,
     heartbeat_elapsed: u32,
-    disk_check: DiskCheck,
     pub(super) stalls: Stalls,
     transfer: Option<Transfer>,
     /// A transfer in this term has failed.
@@ -67,24 +66,13 @@ struct Transfer {
     asked: bool,
 }
 
-/// Compares the own disk with those of the others, one entry at a time.
-#[derive(Clone, Copy, Debug, Default)]
-struct DiskCheck {
-    /// The entry.
-    index: Index,
-    /// Ticks since it was appended.
-    ticks: u32,
-    /// The number of ticks after which it was committed, without the own disk.
-    committed_after: Option<u32>,
-}
-
 impl Leader {
     pub(super) fn peer(&mut self, id: NodeId) -> Option<&mut Progress> {
         let position = self.peers.binary_search_by_key(&id, |(peer, _)| *peer).ok()?;
         Some(&mut self.peers[position].1)
     }
 
-    fn find(&self, id: NodeId) -> Option<&Progress> {
+    pub(super) fn find(&self, id: NodeId) -> Option<&Progress> {
         let position = self.peers.binary_search_by_key(&id, |(peer, _)| *peer).ok()?;
         Some(&self.peers[position].1)
     }
@@ -208,13 +196,14 @@ impl Core {
             term_committed: false,
             first_index: next_index,
             heartbeat_elapsed: 0,
-            disk_check: DiskCheck::default(),
             stalls: Stalls::default(),
             transfer: None,
             transfer_failed: false,
             questions: 0,
         }));
         self.leader = Some(id);
+        self.links.lead(self.term);
+        self.disk.lead();
         self.votes = None;
         self.election_elapsed = 0;
         self.append(EntryKind::Noop, Bytes::new());
@@ -293,8 +282,8 @@ impl Core {
         }
     }
 
-    /// Handles a tick: heartbeats, CheckQuorum, the checks of the own disk and state machine, and
-    /// the timeout of a transfer.
+    /// Handles a tick: heartbeats, CheckQuorum, the check of the own state machine, and the timeout
+    /// of a transfer.
     pub(super) fn tick_leader(&mut self) {
         let timeout_ticks = self.timeout_ticks();
         if self.election_elapsed >= timeout_ticks {
@@ -304,7 +293,6 @@ impl Core {
             }
         }
         self.tick_transfer();
-        self.step_aside_for_faster_disks();
         self.step_aside_for_working_machines();
         let RoleState::Leader(leader) = &mut self.role else { return };
         if self.log.commit() >= self.members.index() {
@@ -329,35 +317,6 @@ impl Core {
         } else {
             let commit = self.log.commit();
             self.broadcast_heartbeat(|progress| progress.sent_commit < commit.min(progress.match_index));
-        }
-    }
-
-    /// Transfers the leadership if the own disk is much slower than those of a majority. The
-    /// cluster would commit without it, but clients wait until the leader has applied their
-    /// commands.
-    fn step_aside_for_faster_disks(&mut self) {
-        let transfer_ticks = self.timeout_ticks();
-        let RoleState::Leader(leader) = &mut self.role else { return };
-        let disk_check = &mut leader.disk_check;
-        if disk_check.index <= self.log.persisted() {
-            *disk_check = DiskCheck { index: self.log.last().index, ..DiskCheck::default() };
-            return;
-        }
-        disk_check.ticks += 1;
-        if disk_check.committed_after.is_none() && disk_check.index <= self.log.commit() {
-            disk_check.committed_after = Some(disk_check.ticks);
-        }
-        let Some(committed_after) = disk_check.committed_after else { return };
-        // A disk as slow as the others may take up to twice as long, if the entry arrived during a
-        // sync.
-        let timeout_ticks = 3 * committed_after + self.config.election_ticks;
-        if disk_check.ticks >= timeout_ticks + transfer_ticks {
-            self.become_follower(self.term, None);
-        } else if disk_check.ticks >= timeout_ticks
-            && leader.transfer.is_none()
-            && let Some(transferee) = leader.transferee(self.members.current())
-        {
-            self.transfer_leadership(transferee);
         }
     }
 

@@ -11,6 +11,7 @@
 
 mod appends;
 mod candidate;
+mod disk;
 mod distance;
 #[cfg(feature = "replica")]
 mod evicted;
@@ -19,6 +20,7 @@ mod forced;
 mod forgotten;
 mod leader;
 mod lease;
+mod links;
 mod loading;
 mod members;
 mod output;
@@ -29,6 +31,7 @@ pub use forced::FORCED_TERM_GAP;
 pub(crate) use stalls::is_about_apply;
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use super::catch_up::CatchUp;
 use super::config::{Config, ConfigError};
@@ -134,6 +137,10 @@ pub struct Core {
     incarnations: (Vec<u64>, u16),
     promise: lease::Promise,
     distance: distance::Distance,
+    /// See [`Core::watch_links_and_disk`].
+    tick_length: Option<Duration>,
+    links: links::Links,
+    disk: disk::DiskWatch,
     apply_watch: stalls::ApplyWatch,
     apply_round: loading::ApplyRound,
     /// See [`Core::limit_unapplied_memory`].
@@ -254,6 +261,9 @@ impl Core {
             incarnations: (Vec::new(), 0),
             promise: lease::Promise::default(),
             distance: distance::Distance::default(),
+            tick_length: None,
+            links: links::Links::default(),
+            disk: disk::DiskWatch::default(),
             apply_watch: stalls::ApplyWatch::default(),
             apply_round: loading::ApplyRound::loading(applied, commit),
             max_unapplied_memory: u64::MAX,
@@ -473,6 +483,8 @@ impl Core {
         self.tick_apply_watch();
         self.tick_apply_round();
         self.catch_up.tick(self.leader.is_some());
+        self.tick_links();
+        self.tick_disk();
         if matches!(self.role, RoleState::Leader(_)) {
             self.tick_leader();
         } else if self.take_postponed_campaign() {
@@ -482,10 +494,19 @@ impl Core {
         }
     }
 
+    /// The ticks in `time`, at least one. See [`Core::watch_links_and_disk`].
+    fn ticks_in(&self, time: Duration) -> u32 {
+        let ticks = self.tick_length.map_or(1, |tick| time.as_nanos().div_ceil(tick.as_nanos()));
+        u32::try_from(ticks).unwrap_or(u32::MAX)
+    }
+
     /// Compares terms, then passes the message to the role.
     fn receive(&mut self, message: Message) {
         let from = message.from;
         if message.to != self.config.id || !self.listens_to(&message) || !self.is_plausible(message.term) {
+            return;
+        }
+        if self.handle_trial(&message) {
             return;
         }
         if message.term > self.term {

@@ -11,9 +11,10 @@
 //! that is slow on all nodes causes no election. Without a "yes" the leader stays.
 //!
 //! A node is *stalled* after a fifth of the timeout without progress, while it [loads or
-//! lags](super::loading), and while its application declines the leadership. It reports that to its
-//! leader, accepts no transfer, and campaigns later than the others. It still campaigns, because it
-//! may have the only log that can win. If it wins with a backlog, it asks in the same way, and
+//! lags](super::loading), while its [links](super::links) or its [disk](super::disk) keep it from
+//! leading, and while its application declines the leadership. It reports that to its leader,
+//! accepts no transfer, and campaigns later than the others. It still campaigns, because it may
+//! have the only log that can win. If it wins with a backlog, it asks in the same way, and
 //! transfers an election timeout after the first "yes". None of this affects safety.
 //!
 //! # The token
@@ -51,6 +52,9 @@ const MAX_EXTRA_TIMEOUTS: u32 = 10;
 /// Election timeouts for which a stalled node leaves the election to others.
 const CAMPAIGN_DELAY_TIMEOUTS: u32 = 4;
 
+/// Election timeouts for which a node whose links fail does so. It could hardly serve if it won.
+const STANDING_BACK_TIMEOUTS: u32 = 16;
+
 /// The progress of the own state machine, in any role.
 #[derive(Debug, Default)]
 pub(super) struct ApplyWatch {
@@ -77,6 +81,8 @@ pub(super) struct Stalls {
     reports: BTreeMap<NodeId, (ReadToken, u32)>,
     /// For each stalled peer, the ticks since it has reported that.
     stalled_ticks: BTreeMap<NodeId, u32>,
+    /// The peers whose links fail.
+    pub(super) failing_links: Vec<NodeId>,
     check: Option<ApplyCheck>,
 }
 
@@ -96,13 +102,18 @@ struct ApplyCheck {
 
 impl Stalls {
     pub(super) fn is_stalled(&self, peer: NodeId) -> bool {
+        self.has_reported_stall(peer) || self.failing_links.contains(&peer)
+    }
+
+    pub(super) fn has_reported_stall(&self, peer: NodeId) -> bool {
         self.reports.get(&peer).is_some_and(|(token, _)| *token == STALLED)
     }
 
     /// Whether a peer has been stalled for `ticks`. A shorter stall may end during a transfer, as
     /// the load of a small state does.
     pub(super) fn is_stalled_for(&self, peer: NodeId, ticks: u32) -> bool {
-        self.is_stalled(peer) && self.stalled_ticks.get(&peer).is_some_and(|stalled| *stalled >= ticks)
+        let has_lasted = self.stalled_ticks.get(&peer).is_some_and(|stalled| *stalled >= ticks);
+        self.has_reported_stall(peer) && has_lasted || self.failing_links.contains(&peer)
     }
 
     fn expire_reports(&mut self) {
@@ -110,7 +121,7 @@ impl Stalls {
             *ticks -= 1;
             *ticks > 0
         });
-        let stalled = self.reports.keys().filter(|peer| self.is_stalled(**peer));
+        let stalled = self.reports.keys().filter(|peer| self.has_reported_stall(**peer));
         let count =
             |peer: &NodeId| (*peer, self.stalled_ticks.get(peer).map_or(1, |ticks| ticks.saturating_add(1)));
         self.stalled_ticks = stalled.map(count).collect();
@@ -153,7 +164,7 @@ impl Core {
         self.apply_watch.declines = declines;
     }
 
-    /// As a leader: whether a peer has reported that it is stalled.
+    /// As a leader: whether a peer has reported that it is stalled, or its link fails.
     #[cfg(feature = "replica")]
     pub(crate) fn is_peer_stalled(&self, peer: NodeId) -> bool {
         matches!(&self.role, RoleState::Leader(leader) if leader.stalls.is_stalled(peer))
@@ -162,11 +173,18 @@ impl Core {
     pub(super) fn is_stalled(&self) -> bool {
         let ApplyWatch { timeout, ticks, declines, .. } = self.apply_watch;
         timeout.is_some_and(|timeout| ticks > timeout / STALL_DIVISOR || declines || self.has_backlog())
+            || self.links.stands_back()
+            || self.disk.rests()
     }
 
     /// Ticks that this node waits longer before it campaigns.
     pub(super) fn campaign_delay(&self) -> u32 {
-        if self.is_stalled() { self.timeout_ticks().saturating_mul(CAMPAIGN_DELAY_TIMEOUTS) } else { 0 }
+        let timeouts = match (self.links.stands_back(), self.is_stalled()) {
+            (true, _) => STANDING_BACK_TIMEOUTS,
+            (false, true) => CAMPAIGN_DELAY_TIMEOUTS,
+            (false, false) => 0,
+        };
+        self.timeout_ticks().saturating_mul(timeouts)
     }
 
     pub(super) fn tick_apply_watch(&mut self) {

@@ -144,6 +144,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         core.use_leases(election_timeout, parts.asks_for_lease);
         let watchdog = Watchdog::new(&parts.config, parts.stall_timeout);
         core.watch_apply(watchdog.timeout_ticks);
+        core.watch_links_and_disk(parts.config.tick);
         let mut owner = Owner {
             watchdog,
             membership_driver: MembershipDriver::new(

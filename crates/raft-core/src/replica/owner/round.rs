@@ -54,7 +54,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 self.core.step(Event::Unreachable { peer });
             }
             if ticks > 0 {
-                self.measure_distance();
+                self.measure_links();
                 self.watch_jobs(ticks);
                 self.core.step(Event::Tick);
             }
@@ -104,11 +104,15 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         (proposes && may_write || reads) && requests < ENOUGH_REQUESTS
     }
 
-    /// Reports to the core how far away the farthest voter is.
-    fn measure_distance(&mut self) {
+    /// Reports to the core how far away the farthest voter is, and which links make progress.
+    fn measure_links(&mut self) {
         let others = self.core.membership().quorum().voters().filter(|id| *id != self.config.core.id);
         let farthest = others.filter_map(|id| self.transport.round_trip(id)).max();
         self.core.set_round_trip(farthest.unwrap_or_default(), self.config.tick);
+        let progress = |id| Some((id, self.transport.progress(id)?));
+        for (id, reports) in Vec::from_iter(self.core.tried_links().filter_map(progress)) {
+            self.core.set_link_progress(id, reports);
+        }
     }
 
     fn watch_jobs(&mut self, ticks: u32) {

@@ -1,5 +1,5 @@
-//! `Watchdog` finds and reports the jobs that hang: the state machine, the log, and the saving of a
-//! snapshot. It counts ticks, so a pause of the whole process is no hang.
+//! `Watchdog` finds and reports the jobs that hang: the state machine, the log, the links, and the
+//! saving of a snapshot. It counts ticks, so a pause of the whole process is no hang.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -72,6 +72,9 @@ impl Watchdog {
                 .then(|| format!("the state machine hangs in {method} after entry {}", shared.applied())),
             log: hangs(self.log.ticks).then(|| format!("the disk is full or hangs after entry {durable}")),
             save: hangs(self.save.ticks).then(|| "`write_to` or the disk hangs".to_owned()),
+            links: describe_links(core),
+            stands_back: core.stands_back(),
+            has_slow_disk: core.has_slow_disk(),
         };
         self.publish(now, shared);
         clear_send_failures(core, shared);
@@ -79,10 +82,17 @@ impl Watchdog {
 
     fn publish(&self, now: Hangs, shared: &Shared) {
         let before = shared.hangs.lock(|hangs| std::mem::replace(hangs, now.clone()));
+        if now.stands_back && !before.stands_back {
+            tracing::warn!(id = %self.id, "a leader steps down: its large messages reach no majority");
+        }
+        if now.has_slow_disk && !before.has_slow_disk {
+            tracing::warn!(id = %self.id, "a leader with a slow disk transfers the leadership");
+        }
         let jobs = [
             ("apply", before.apply, now.apply),
             ("log", before.log, now.log),
             ("snapshot-save", before.save, now.save),
+            ("links", before.links, now.links),
         ];
         for (job, before, now) in jobs {
             match (before, now) {
@@ -100,6 +110,13 @@ impl Job {
         self.ticks = if is_stuck { self.ticks.saturating_add(ticks) } else { 0 };
         self.position = position;
     }
+}
+
+fn describe_links(core: &Core) -> Option<String> {
+    let voters: Vec<String> = core.failing_links().map(|id| format!("node {id}")).collect();
+    let consequence = if core.stands_back() { ", so this node does not lead" } else { "" };
+    let text = || format!("large messages do not pass to or from {}{consequence}", voters.join(" and "));
+    (!voters.is_empty()).then(text)
 }
 
 /// A peer that has caught up by the log, or was removed, needs no snapshot.

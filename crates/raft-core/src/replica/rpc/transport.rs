@@ -230,6 +230,10 @@ impl Transport for RpcTransport {
         self.peers.get(to)?.round_trip()
     }
 
+    fn progress(&self, to: NodeId) -> Option<u64> {
+        Some(self.peers.get(to)?.data.progress_reports())
+    }
+
     fn snapshot_chunk(&self, chunk: SnapshotChunk, deadline: Instant) -> Result<SnapshotAck, TransportError> {
         let to = chunk.to;
         let failed = |reason: String| TransportError { to, reason };

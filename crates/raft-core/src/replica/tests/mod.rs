@@ -11,6 +11,7 @@ mod failures;
 mod far;
 mod faults;
 mod forwarding;
+mod half_broken;
 mod members;
 mod reads;
 mod real;
@@ -124,6 +125,8 @@ struct Net {
     cut: Spin<Vec<NodeId>>,
     /// Drops this share of the messages, in percent.
     loss: Spin<u64>,
+    /// For some links, by sender and receiver: the largest append that passes.
+    append_limits: Spin<BTreeMap<(NodeId, NodeId), usize>>,
     chunks: Spin<u64>,
     chunks_panic: Spin<bool>,
     /// A node that never receives the request to take over.
@@ -173,7 +176,9 @@ impl Transport for End {
         let loss = net.loss.lock(|loss| *loss);
         let is_unheard = message.body == Body::TimeoutNow && net.deaf.lock(|deaf| *deaf == Some(to));
         let is_starved = net.starved.lock(|starved| *starved == Some(to));
-        if is_unheard || is_starved || sim::random_u64() % 100 < loss {
+        let limit = net.append_limits.lock(|limits| limits.get(&(from, to)).copied());
+        let is_too_large = limit.is_some_and(|limit| super::handle::entry_bytes(&message) > limit);
+        if is_unheard || is_starved || is_too_large || sim::random_u64() % 100 < loss {
             return Ok(());
         }
         let delay = net.delay();

@@ -387,6 +387,7 @@ impl Cluster {
         match self.nodes[place].boot(config, restored, members) {
             Ok(()) => {
                 self.use_leases(place);
+                self.nodes[place].core().into_iter().for_each(|core| core.watch_links_and_disk(TICK));
                 let first_tick = self.rng.duration(&(Duration::ZERO..TICK));
                 self.in_a_while(first_tick, What::Tick(place, life));
                 self.flush(place);

@@ -1,0 +1,375 @@
+//! A leader whose work reaches no majority steps down, although its heartbeats arrive.
+//!
+//! Heartbeats are short, and may have a connection of their own. So they say nothing about a link
+//! that drops large packets, or about a stalled connection. A *trial* does. It is an append that
+//! travels behind the entries, and is larger than any packet:
+//!
+//! ```text
+//!   leader    trial ──────────────────────────► voter
+//!     Sent          ◄────────────── "arrived" ─   │   a short answer
+//!     Arrived       ◄─────────────────── echo ─ ──┘   as large as the smallest trial
+//!     Idle
+//! ```
+//!
+//! The echo tries the way of forwarded requests. If entries are stuck on their way to a voter, the
+//! trial is as large as their append. A voter answers without its disk and its state machine, so a
+//! trial judges the link alone.
+//!
+//! A link *fails* if either direction has taken [`PATIENCE`]. The time in which bytes arrive does
+//! not count, so a slow link does not fail, however large an entry is. A voter whose link fails
+//! counts as [stalled](super::stalls). If the remaining voters are no majority, and the others can
+//! elect a leader, this one steps down. It *stands back* then: it counts as stalled itself, and
+//! goes on with its trials until they pass with a majority. None of this affects safety.
+//!
+//! # Earlier releases
+//!
+//! A trial follows an entry that no log has, and has the last term that its sender has led. So an
+//! earlier release rejects it, as it rejects a late append. That rejection counts as the echo.
+//! An echo has term 0, so that no node can take its sender for a leader.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::core::effect::Effect;
+use crate::core::message::{AppendEntries, AppendRejection, AppendResponse, Body, Message};
+use crate::core::progress::{Progress, QUESTIONS};
+use crate::core::quorum::VoteResult;
+use crate::core::random::Random;
+use crate::core::types::{Entry, EntryId, EntryKind, Index, NodeId, Term};
+
+use super::{Core, RoleState};
+
+/// The index that a trial follows, and the one of its echo and of "arrived". No question has them.
+const TRIAL: Index = QUESTIONS;
+const REPLY: Index = QUESTIONS - 2;
+
+/// The smallest trial. It exceeds a jumbo frame of 9,000 bytes, and fits into the first window of
+/// a TCP connection.
+const TRIAL_BYTES: usize = 10 << 10;
+
+/// The pause after a trial that has passed.
+const PERIOD: Duration = Duration::from_secs(2);
+
+/// The time after which a trial without an answer is repeated, and after which entries are stuck.
+/// A report of arriving bytes excuses as much time.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// How long one direction of a trial may take, but at least [`PATIENCE_TIMEOUTS`].
+const PATIENCE: Duration = Duration::from_secs(4);
+
+/// A voter counts as heard for up to two election timeouts after its last answer.
+const PATIENCE_TIMEOUTS: u32 = 3;
+
+/// The next trial waits a second longer for this many bytes of the last one.
+const TRIAL_BYTES_PER_SECOND: u64 = 256 << 10;
+
+/// Without reports of arriving bytes, a trial may take a second longer for this many bytes.
+const SLOWEST_BYTES_PER_SECOND: u64 = 32 << 10;
+
+/// The links from this node to the other voters, while it leads or stands back.
+#[derive(Debug, Default)]
+pub(super) struct Links {
+    links: BTreeMap<NodeId, Link>,
+    /// The last term that this node has led.
+    term: Term,
+    stands_back: bool,
+    /// [`TRIAL_BYTES`] that do not compress.
+    padding: Bytes,
+}
+
+/// The trials with one voter. All times are ticks.
+#[derive(Debug, Default)]
+struct Link {
+    stage: Stage,
+    /// The time until the next trial.
+    due: u32,
+    /// The time for which no trial has arrived, less the time in which bytes did.
+    outward: u32,
+    /// The time for which trials have arrived, and no echo has.
+    inward: u32,
+    has_passed: bool,
+    /// The time for which the voter still counts as heard.
+    heard: u32,
+    /// The voter's `match_index` at the last tick.
+    match_index: Index,
+    /// The time for which entries are on their way, and nothing has arrived.
+    stuck: u32,
+    /// The size of the oldest append of these.
+    stuck_bytes: u64,
+    /// See [`Core::set_link_progress`].
+    reports: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Idle,
+    /// The oldest trial that has not arrived travels behind the entries up to this one.
+    Sent(Index),
+    Arrived,
+}
+
+impl Link {
+    /// Notes that bytes have reached the voter, which is worth `ticks`.
+    fn note_movement(&mut self, ticks: u32) {
+        self.stuck = 0;
+        if matches!(self.stage, Stage::Sent(_)) {
+            self.outward = self.outward.saturating_sub(ticks);
+            self.due = self.due.max(ticks);
+        }
+    }
+
+    /// Follows what the leader knows about the voter.
+    fn follow(&mut self, progress: &Progress, timeout: u32, retry: u32) {
+        self.heard = if progress.recent_active { timeout } else { self.heard.saturating_sub(1) };
+        let before = std::mem::replace(&mut self.match_index, progress.match_index);
+        if before != progress.match_index {
+            self.stuck = 0;
+            self.stuck_bytes = 0;
+            // Entries that were sent after the trial do not show that it is on its way.
+            if matches!(self.stage, Stage::Sent(last) if before < last) {
+                self.outward = 0;
+                self.note_movement(retry);
+            }
+        }
+        self.stuck_bytes = self.stuck_bytes.max(progress.oldest_bytes());
+        let is_stuck = self.stuck_bytes > 0 && self.heard > 0;
+        self.stuck = if is_stuck { self.stuck.saturating_add(1) } else { 0 };
+    }
+
+    fn tick(&mut self) {
+        self.due = self.due.saturating_sub(1);
+        match self.stage {
+            Stage::Idle => {}
+            Stage::Sent(_) => self.outward = self.outward.saturating_add(1),
+            Stage::Arrived => self.inward = self.inward.saturating_add(1),
+        }
+    }
+
+    /// The time that the stuck append may take beside the usual one.
+    fn allowance(&self, second: u32) -> u32 {
+        match self.reports {
+            Some(_) => 0,
+            None => time_for(self.stuck_bytes, SLOWEST_BYTES_PER_SECOND, second),
+        }
+    }
+
+    fn fails(&self, patience: u32, second: u32) -> bool {
+        self.outward >= patience.saturating_add(self.allowance(second)) || self.inward >= patience
+    }
+}
+
+impl Links {
+    pub(super) fn stands_back(&self) -> bool {
+        self.stands_back
+    }
+
+    /// Begins anew, for a node that has won the election of `term`.
+    pub(super) fn lead(&mut self, term: Term) {
+        self.links.clear();
+        self.term = term;
+        self.stands_back = false;
+    }
+}
+
+impl Core {
+    /// Lets this node give up its leadership if its large messages reach no majority for 4 s, or if
+    /// its disk has been much slower than those of a majority for 10 s. It then accepts no transfer
+    /// and campaigns late until the fault has ended. `tick` is the length of a tick.
+    ///
+    /// For that, a leader exchanges 10 KiB with each voter every 2 s. Off by default; a replica
+    /// turns it on.
+    pub fn watch_links_and_disk(&mut self, tick: Duration) {
+        self.tick_length = Some(tick).filter(|tick| !tick.is_zero());
+    }
+
+    /// Sets a number that grows at least once a second while `peer` receives a long message of this
+    /// node. A link whose number grows is slow, and not broken. Without such a number, a link must
+    /// carry 32 KiB a second.
+    pub fn set_link_progress(&mut self, peer: NodeId, reports: u64) {
+        let retry = self.ticks_in(RETRY);
+        let Some(link) = self.links.links.get_mut(&peer) else { return };
+        if link.reports.replace(reports).is_some_and(|before| before != reports) {
+            link.note_movement(retry);
+        }
+    }
+
+    /// The voters with which this node tries its links.
+    #[cfg(feature = "replica")]
+    pub(crate) fn tried_links(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.links.links.keys().copied()
+    }
+
+    /// The voters whose links fail, of a node that leads or stands back.
+    pub(crate) fn failing_links(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let (patience, second) = (self.patience(), self.ticks_in(Duration::from_secs(1)));
+        let fails = move |link: &Link| link.heard > 0 && link.fails(patience, second);
+        self.links.links.iter().filter(move |(_, link)| fails(link)).map(|(id, _)| *id)
+    }
+
+    /// As a leader: whether a trial with `peer` has passed, and none is late.
+    #[cfg(feature = "replica")]
+    pub(crate) fn has_sound_link(&self, peer: NodeId) -> bool {
+        let limit = self.ticks_in(RETRY).max(self.timeout_ticks());
+        let is_sound = |link: &Link| link.has_passed && link.outward.max(link.inward) < limit;
+        self.links.links.get(&peer).is_some_and(is_sound)
+    }
+
+    /// Whether this node has stepped down because of its links, and they still fail.
+    #[cfg(feature = "replica")]
+    pub(crate) fn stands_back(&self) -> bool {
+        self.links.stands_back
+    }
+
+    fn patience(&self) -> u32 {
+        self.ticks_in(PATIENCE).max(self.timeout_ticks().saturating_mul(PATIENCE_TIMEOUTS))
+    }
+
+    /// Handles a tick in any role: sends the trials that are due, and judges the links.
+    pub(super) fn tick_links(&mut self) {
+        let leads = matches!(self.role, RoleState::Leader(_));
+        if self.tick_length.is_none() || !leads && !self.links.stands_back {
+            return self.links.links.clear();
+        }
+        self.follow_voters();
+        // An earlier release would take a trial of the current term for a sign of its leader.
+        if leads || self.term > self.links.term {
+            self.send_trials();
+        }
+        if leads {
+            self.step_down_for_working_links();
+        } else {
+            let passes =
+                |id| id == self.config.id || self.links.links.get(&id).is_some_and(|it| it.has_passed);
+            let quorum = self.membership().quorum();
+            let is_cut_off = quorum.vote(|id| Some(passes(id))) != VoteResult::Won;
+            self.links.stands_back = is_cut_off && quorum.contains(self.config.id);
+        }
+    }
+
+    /// Keeps one link for each other voter.
+    fn follow_voters(&mut self) {
+        let (timeout, retry) = (self.timeout_ticks(), self.ticks_in(RETRY));
+        let quorum = self.members.current().quorum();
+        self.links.links.retain(|id, _| quorum.contains(*id));
+        for id in quorum.voters().filter(|id| *id != self.config.id) {
+            let link = self.links.links.entry(id).or_default();
+            match &self.role {
+                RoleState::Leader(leader) => {
+                    leader.find(id).inspect(|progress| link.follow(progress, timeout, retry));
+                }
+                // Followers do not hear each other, so a node that stands back tries all voters.
+                _ => link.heard = timeout,
+            }
+        }
+    }
+
+    fn send_trials(&mut self) {
+        let (retry, second) = (self.ticks_in(RETRY), self.ticks_in(Duration::from_secs(1)));
+        let last = self.log.last().index;
+        let mut trials = Vec::new();
+        for (id, link) in self.links.links.iter_mut().filter(|(_, link)| link.heard > 0) {
+            link.tick();
+            if link.due > 0 {
+                continue;
+            }
+            let is_stuck = link.stuck >= retry || self.links.stands_back;
+            let bytes = (TRIAL_BYTES as u64).max(if is_stuck { link.stuck_bytes } else { 0 });
+            let pause = time_for(bytes, TRIAL_BYTES_PER_SECOND, second).max(link.allowance(second));
+            link.due = retry.saturating_add(pause);
+            if !matches!(link.stage, Stage::Sent(_)) {
+                link.stage = Stage::Sent(last);
+            }
+            trials.push((*id, bytes));
+        }
+        for (to, bytes) in trials {
+            self.send_padded(to, EntryId { term: self.links.term, index: TRIAL }, bytes);
+        }
+    }
+
+    fn step_down_for_working_links(&mut self) {
+        let failing: Vec<NodeId> = self.failing_links().collect();
+        let RoleState::Leader(leader) = &mut self.role else { return };
+        leader.stalls.failing_links.clone_from(&failing);
+        if failing.is_empty() {
+            return;
+        }
+        let quorum = self.members.current().quorum();
+        let is_heard = |id| self.links.links.get(&id).is_some_and(|link| link.heard > 0);
+        let works = |id| id == self.config.id || is_heard(id) && !failing.contains(&id);
+        let has_majority = quorum.vote(|id| Some(works(id))) == VoteResult::Won;
+        // If all links of the cluster fail, the last node that wins an election stays.
+        let has_successor = quorum.vote(|id| Some(is_heard(id))) == VoteResult::Won
+            && quorum.voters().any(|id| is_heard(id) && !leader.stalls.has_reported_stall(id));
+        if has_majority || !has_successor {
+            return;
+        }
+        self.links.links.values_mut().for_each(|link| link.has_passed = false);
+        self.links.stands_back = true;
+        self.become_follower(self.term, None);
+    }
+
+    /// Handles a message if it belongs to a trial, whatever its term. Returns whether it did.
+    pub(super) fn handle_trial(&mut self, message: &Message) -> bool {
+        let from = message.from;
+        let (index, is_append) = match &message.body {
+            Body::AppendEntries(append) => (append.prev.index, true),
+            Body::AppendResponse(AppendResponse::Rejected(rejection)) => (rejection.rejected_index, false),
+            _ => return false,
+        };
+        match (index, is_append) {
+            (TRIAL, true) => {
+                let arrived = AppendRejection { rejected_index: REPLY, hint: EntryId::default() };
+                let body = Body::AppendResponse(AppendResponse::Rejected(arrived));
+                self.effects.push(Effect::Send(Message { term: 0, ..self.message(from, body) }));
+                self.send_padded(from, EntryId { term: 0, index: REPLY }, TRIAL_BYTES as u64);
+            }
+            (REPLY, false) => {
+                let retry = self.ticks_in(RETRY);
+                // The echo may have overtaken this answer.
+                if let Some(link) = self.links.links.get_mut(&from).filter(|it| it.stage != Stage::Idle) {
+                    link.stage = Stage::Arrived;
+                    link.outward = 0;
+                    link.due = link.due.max(retry);
+                }
+            }
+            (REPLY, true) | (TRIAL, false) => {
+                let period = self.ticks_in(PERIOD);
+                if let Some(link) = self.links.links.get_mut(&from) {
+                    link.stage = Stage::Idle;
+                    link.outward = 0;
+                    link.inward = 0;
+                    link.has_passed = true;
+                    link.due = link.due.max(period);
+                }
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// Sends an append of `bytes` that follows `prev`, in the term of `prev`.
+    fn send_padded(&mut self, to: NodeId, prev: EntryId, bytes: u64) {
+        if self.links.padding.is_empty() {
+            let mut random = Random::new(0);
+            self.links.padding = (0..TRIAL_BYTES).map(|_| random.within(0..256) as u8).collect();
+        }
+        let piece = |(index, start): (Index, u64)| Entry {
+            id: EntryId { term: prev.term, index },
+            kind: EntryKind::Command,
+            data: self.links.padding.slice(..TRIAL_BYTES.min((bytes - start) as usize)),
+        };
+        // Each piece counts with its overhead, so the trial is no larger than the stuck append.
+        let starts = (0..bytes).step_by(TRIAL_BYTES + Entry::OVERHEAD);
+        let entries = (prev.index + 1..).zip(starts).map(piece).collect();
+        let body = Body::AppendEntries(AppendEntries { prev, entries, commit_index: self.log.commit() });
+        self.effects.push(Effect::Send(Message { term: prev.term, ..self.message(to, body) }));
+    }
+}
+
+/// The ticks that `bytes` take at `bytes_per_second`.
+fn time_for(bytes: u64, bytes_per_second: u64, second: u32) -> u32 {
+    u32::try_from(bytes.saturating_mul(second.into()) / bytes_per_second).unwrap_or(u32::MAX)
+}
