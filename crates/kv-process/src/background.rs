@@ -50,6 +50,7 @@ jobs! {
     Replication: "replication", AT_ONCE, "entries are not committed";
     Apply: "apply", AT_ONCE, "committed entries are not applied";
     Replies: "replies", AT_ONCE, "executed writes get no reply";
+    Links: "links", AT_ONCE, "a link to a peer half works";
     LogFiles: "log_files", GRACE_PERIOD, "the files of the log are not whole";
     SnapshotSave: "snapshot_save", AT_ONCE, "snapshots cannot be saved";
     SnapshotFile: "snapshot_file", GRACE_PERIOD, "the snapshot that the next start needs is unusable";

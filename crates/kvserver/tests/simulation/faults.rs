@@ -13,6 +13,7 @@ use kvserver::service::proto::MemberChange;
 use raft_core::sim::Shortage;
 
 use crate::cluster::Cluster;
+use crate::defects::{self, DIRECTIONS, Direction};
 use crate::draw::{below, millis, one_in, pause, pick};
 use crate::machine::Machine;
 use crate::run::{Run, TAGS};
@@ -39,7 +40,7 @@ pub(crate) struct Fault {
     inject: fn(&Cluster, &Machine),
 }
 
-pub(crate) const FAULTS: [Fault; 22] = [
+pub(crate) const FAULTS: [Fault; 27] = [
     fault("power-loss", |cluster, machine| restart(cluster, machine, Machine::crash)),
     fault("kill", |cluster, machine| restart(cluster, machine, Machine::kill)),
     fault("graceful-restart", |cluster, machine| restart(cluster, machine, Machine::stop)),
@@ -49,7 +50,22 @@ pub(crate) const FAULTS: [Fault; 22] = [
     fault("broken-link", break_link),
     fault("resets", reset_connections),
     fault("slow-links", slow_links),
+    fault("short-packets", |cluster, machine| harm_links(cluster, machine, defects::pass_short_packets)),
+    fault("stalled-connections", |cluster, machine| {
+        harm_links(cluster, machine, |cluster, machine, _| defects::stall_connections(cluster, machine));
+    }),
+    fault("lossy-links", |cluster, machine| {
+        let percent = pick(&[5, 30, 60]);
+        harm_links(cluster, machine, |cluster, machine, it| {
+            defects::lose_packets(cluster, machine, it, percent)
+        });
+    }),
+    fault("narrow-links", |cluster, machine| {
+        let rate = pick(&[200_000, 1_000_000]);
+        harm_links(cluster, machine, |cluster, machine, it| defects::narrow(cluster, machine, it, rate));
+    }),
     fault("slow-disk", slow_disk),
+    fault("throttled-disk", throttle_disk),
     fault("hanging-disk", hang_disk),
     fault("full-disk", fill_disk),
     fault("transfer", transfer),
@@ -161,6 +177,11 @@ fn last() {
     pause(pick(&[1..300, 300..1500, 300..1500, 1500..5000, 5000..14_000]));
 }
 
+/// Lets a fault last that the cluster must get around: mostly longer than a pause may take.
+fn linger() {
+    pause(pick(&[300..5000, 12_000..16_000, 12_000..16_000]));
+}
+
 fn restart(cluster: &Cluster, machine: &Machine, end: fn(&Machine)) {
     end(machine);
     last();
@@ -237,9 +258,21 @@ fn slow_links(cluster: &Cluster, machine: &Machine) {
     cluster.set_latency(machine, &cluster.layout.latency);
 }
 
+fn harm_links(cluster: &Cluster, machine: &Machine, harm: impl FnOnce(&Cluster, &Machine, Direction)) {
+    harm(cluster, machine, pick(&DIRECTIONS));
+    linger();
+    cluster.reconnect(machine);
+}
+
 fn slow_disk(_: &Cluster, machine: &Machine) {
     machine.disk().set_sync_latency(millis(10..50), millis(50..800));
     last();
+    machine.repair_disk();
+}
+
+fn throttle_disk(_: &Cluster, machine: &Machine) {
+    machine.disk().set_sync_latency(millis(150..200), millis(200..250));
+    linger();
     machine.repair_disk();
 }
 

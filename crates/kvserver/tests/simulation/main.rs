@@ -27,6 +27,7 @@ mod client;
 #[allow(dead_code, reason = "two test programs share it")]
 mod cluster;
 mod commands;
+mod defects;
 mod disasters;
 #[allow(dead_code, reason = "two test programs share it")]
 mod draw;

@@ -13,6 +13,7 @@ mod backup;
 mod client;
 #[allow(dead_code, reason = "two test programs share it")]
 mod cluster;
+mod defects;
 #[allow(dead_code, reason = "two test programs share it")]
 mod draw;
 mod idle;

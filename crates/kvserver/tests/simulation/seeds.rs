@@ -83,6 +83,8 @@ const RARE_PATHS: &[&str] = &[
     "a burst begins",
     "a silence begins",
     "this node is stalled",
+    "a leader steps down: its large messages reach no majority",
+    "a leader with a slow disk transfers the leadership",
     "transferring the leadership to a member of higher priority",
     "workload follower",
     "workload replica",

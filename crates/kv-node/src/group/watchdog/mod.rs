@@ -179,6 +179,7 @@ pub(super) fn watch(group: &Group) {
         let limit = if stage == Some(Stage::Script) { PERIOD } else { group.max_lag() };
         let stalled = stage.filter(|_| waited >= limit);
         group.report(stalled, &facts);
+        group.failures.set(Job::Links, replica.failures().links);
         // The replica sees the other stages itself.
         let cannot_lead = matches!(stalled, Some(Stage::Executor | Stage::Script | Stage::Replies));
         replica.decline_leadership(cannot_lead || group.is_draining());
@@ -189,7 +190,9 @@ pub(super) fn watch(group: &Group) {
         let has_time_left = stalled == Some(Stage::Executor)
             && facts.executor == Executor::Executes
             && (group.scripts.has_running() || waited < group.config.write_time.saturating_mul(2));
-        if stalled.is_some() && facts.leads && !has_time_left && time::now() >= next_transfer {
+        // No transfer overtakes the entries. The replica steps down if their links are broken.
+        let is_own_fault = stalled.is_some_and(|stage| stage != Stage::Replication);
+        if is_own_fault && facts.leads && !has_time_left && time::now() >= next_transfer {
             tracing::warn!(target: "kvserver::group::watchdog", "a stalled leader steps aside");
             group.transfer_leadership(&[]);
             next_transfer = time::now() + group.leader_timeout();

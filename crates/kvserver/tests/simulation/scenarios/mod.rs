@@ -11,6 +11,7 @@ mod emptied;
 mod following;
 mod forwarding;
 mod greedy;
+mod half_broken;
 mod isolation;
 mod loading;
 mod memory;

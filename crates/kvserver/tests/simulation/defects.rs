@@ -1,0 +1,48 @@
+//! Links that half work. Each defect hits the links between one machine and the other nodes, until
+//! [`Cluster::reconnect`]. Clients still reach the machine.
+
+use fiber_runtime::sim::{Host, network};
+
+use crate::cluster::Cluster;
+use crate::machine::Machine;
+
+/// The longest packet that a tunnel with a wrong MTU passes.
+const SHORT_PACKET_BYTES: usize = 1400;
+
+/// The packets of a machine that a defect hits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    Out,
+    In,
+    Both,
+}
+
+pub(crate) const DIRECTIONS: [Direction; 3] = [Direction::Out, Direction::In, Direction::Both];
+
+pub(crate) fn pass_short_packets(cluster: &Cluster, machine: &Machine, direction: Direction) {
+    visit(cluster, machine, direction, |from, to| network::limit_packets(from, to, SHORT_PACKET_BYTES));
+}
+
+pub(crate) fn lose_packets(cluster: &Cluster, machine: &Machine, direction: Direction, percent: u8) {
+    visit(cluster, machine, direction, |from, to| network::lose_packets(from, to, percent));
+}
+
+pub(crate) fn narrow(cluster: &Cluster, machine: &Machine, direction: Direction, bytes_per_second: u64) {
+    visit(cluster, machine, direction, |from, to| network::limit_rate(from, to, bytes_per_second));
+}
+
+/// Stalls one connection to each other node. New connections work.
+pub(crate) fn stall_connections(cluster: &Cluster, machine: &Machine) {
+    visit(cluster, machine, Direction::Out, |from, to| {
+        network::stall_connection(from, to);
+    });
+}
+
+fn visit(cluster: &Cluster, machine: &Machine, direction: Direction, harm: impl Fn(&Host, &Host)) {
+    cluster.links_of(machine, |from, to| {
+        let own = if from.host.ip() == machine.host.ip() { Direction::Out } else { Direction::In };
+        if direction == own || direction == Direction::Both {
+            harm(&from.host, &to.host);
+        }
+    });
+}

@@ -1,0 +1,144 @@
+//! The preferred leader half works, for as long as the test lasts. `--nocapture` shows the pauses.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_runtime::time;
+
+use super::scenario;
+use crate::cluster::{Cluster, Layout};
+use crate::defects::{self, DIRECTIONS, Direction};
+use crate::machine::Machine;
+use crate::simulate::within;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The time within which a healthy majority serves.
+const BOUND: Duration = Duration::from_secs(10);
+
+/// Runs `body` with the leader, which has the highest priority, and another node.
+fn with_preferred_leader(body: impl Fn(&Cluster, &Arc<Machine>, &Arc<Machine>) + Sync) {
+    scenario(Layout { preferred: Some(0), ..Layout::default() }, |cluster| {
+        await_first_node(cluster);
+        cluster.await_health();
+        let members = cluster.members(0);
+        body(cluster, &members[0], &members[1]);
+    });
+}
+
+fn await_first_node(cluster: &Cluster) {
+    within(3 * BOUND, || (cluster.leader(0).id == 0).then_some(()).ok_or("another leads".to_owned()));
+}
+
+fn term(cluster: &Cluster) -> u64 {
+    cluster.members(0).iter().map(|machine| machine.status().unwrap().term).max().unwrap()
+}
+
+/// Writes values of 2 kB at `machine` for `time`, and returns the longest time without a success.
+fn longest_pause(machine: &Arc<Machine>, time: Duration) -> Duration {
+    let request = format!("SET session {}", "x".repeat(2000));
+    let (mut client, mut served) = (machine.connect(), time::now());
+    let (end, mut longest) = (served + time, Duration::ZERO);
+    while time::now() < end {
+        let is_served = client.call(&request).error_code().is_none();
+        longest = longest.max(time::now() - served);
+        if is_served {
+            served = time::now();
+        }
+        time::sleep(SECOND / 10);
+    }
+    longest
+}
+
+#[test]
+fn a_leader_behind_a_wrong_mtu_gives_way_and_returns_only_after_the_repair() {
+    for direction in DIRECTIONS {
+        with_preferred_leader(|cluster, leader, other| {
+            defects::pass_short_packets(cluster, leader, direction);
+            let pause = longest_pause(other, 12 * SECOND);
+            println!("short packets, {direction:?}: {pause:?}");
+            assert!(pause < BOUND, "{direction:?}: {pause:?}");
+            let before = term(cluster);
+            assert!(longest_pause(other, 30 * SECOND) < SECOND);
+            assert_eq!(term(cluster), before, "{direction:?}");
+            assert_eq!(other.verdict().unwrap(), "degraded");
+            assert!(leader.status().unwrap().note.contains("large messages do not pass"));
+
+            cluster.reconnect(leader);
+            await_first_node(cluster);
+            cluster.await_health();
+        });
+    }
+}
+
+#[test]
+fn a_follower_behind_a_wrong_mtu_causes_no_election_and_the_verdict_names_it() {
+    for direction in DIRECTIONS {
+        with_preferred_leader(|cluster, leader, other| {
+            let before = term(cluster);
+            defects::pass_short_packets(cluster, other, direction);
+            assert!(longest_pause(leader, 20 * SECOND) < SECOND);
+            assert_eq!(term(cluster), before);
+            assert!(leader.status().unwrap().note.contains("to or from node 1"));
+            assert_eq!(leader.verdict().unwrap(), "degraded");
+        });
+    }
+}
+
+#[test]
+fn stalled_connections_of_the_leader_pause_writes_for_less_than_the_bound() {
+    with_preferred_leader(|cluster, leader, other| {
+        for connections in 1..=6 {
+            (0..connections).for_each(|_| defects::stall_connections(cluster, leader));
+            let pause = longest_pause(other, 12 * SECOND);
+            println!("stalled connections: {pause:?}");
+            assert!(pause < BOUND, "{pause:?}");
+        }
+    });
+}
+
+#[test]
+fn heavy_loss_at_the_leader_pauses_writes_for_less_than_the_bound() {
+    for percent in [10, 30, 60] {
+        with_preferred_leader(|cluster, leader, other| {
+            defects::lose_packets(cluster, leader, Direction::Both, percent);
+            let pause = longest_pause(other, 40 * SECOND);
+            println!("{percent} % loss: {pause:?}");
+            assert!(pause < BOUND, "{percent} %: {pause:?}");
+        });
+    }
+}
+
+#[test]
+fn a_value_that_takes_half_a_minute_on_a_narrow_link_causes_no_election() {
+    with_preferred_leader(|cluster, leader, other| {
+        let before = term(cluster);
+        defects::narrow(cluster, leader, Direction::Both, 20_000);
+        let value = String::from_iter((0..40_000).map(|_| format!("{:016x}", fiber_runtime::random())));
+        let (began, last) = (time::now(), leader.status().unwrap().last_log_index);
+        let mut client = leader.connect();
+        client.send(&format!("SET large {value}"));
+        within(60 * SECOND, || {
+            (other.status().unwrap().applied_index > last).then_some(()).ok_or("it travels".to_owned())
+        });
+        assert!(time::now() - began > 30 * SECOND);
+        assert!(longest_pause(other, BOUND) < BOUND);
+        assert_eq!(term(cluster), before);
+    });
+}
+
+#[test]
+fn a_leader_with_a_slow_disk_gives_way_for_good() {
+    with_preferred_leader(|cluster, leader, other| {
+        leader.disk().set_sync_latency(SECOND / 5, SECOND / 5);
+        let began = time::now();
+        while longest_pause(other, SECOND) > SECOND / 5 {
+            assert!(time::now() - began < 3 * BOUND, "writes are still slow");
+        }
+        assert!(time::now() - began > BOUND, "the leader has given way after a moment");
+        println!("slow disk: writes are fast after {:?}", time::now() - began - SECOND);
+        let before = term(cluster);
+        assert!(longest_pause(other, 40 * SECOND) < SECOND / 5);
+        assert_eq!(term(cluster), before);
+    });
+}
