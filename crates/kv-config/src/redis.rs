@@ -36,7 +36,7 @@ const ROWS: &[(&str, Action, &str)] = &[
     ("save", Translate, "Remove it: snapshots are automatic. For scheduled backups use `backup_dir=DIRECTORY`, or `rdb_save=POINTS` for an RDB file."),
     ("shutdown-on-sigint shutdown-on-sigterm", Translate, "Remove it: a graceful shutdown writes `rdb_file=FILE` if that file exists or has save points."),
     ("appendonly", Translate, "Remove it: with the default `sync=full`, a majority has fsynced each write before its reply."),
-    ("appenddirname appendfilename aof-load-truncated", Translate, "Load append-only files with `kvctl import`. `kvserver` writes none."),
+    ("appenddirname appendfilename aof-load-truncated aof-load-corrupt-tail-max-size", Translate, "Load append-only files with `kvctl import`. `kvserver` writes none."),
     ("appendfsync no-appendfsync-on-rewrite", Ignore, "Remove it: with the default `sync=full`, each write is fsynced."),
     ("auto-aof-rewrite-*", Ignore, "Use `snapshot_log_bytes=SIZE`."),
     ("aof-* rdbchecksum rdbcompression rdb-del-sync-files rdb-key-save-delay rdb-save-incremental-fsync rdb-version-check \

@@ -252,7 +252,11 @@ impl Server {
     fn execute(&mut self, words: &[Vec<u8>], options: &Options) -> Result<(), String> {
         let is = |name: &str| words[0].eq_ignore_ascii_case(name.as_bytes());
         self.send(words)?;
-        if is("shutdown") && self.socket.fill_buf().is_ok_and(<[u8]>::is_empty) {
+        // The connection ends with the process, so TLS gets no last message.
+        let is_end = |error: io::Error| {
+            matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
+        };
+        if is("shutdown") && self.socket.fill_buf().map_or_else(is_end, <[u8]>::is_empty) {
             return Ok(());
         }
         loop {

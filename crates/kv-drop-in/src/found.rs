@@ -1,7 +1,7 @@
 //! `Found`: the files of Redis that a start finds, and the rule by which it imports them.
 //!
 //! The log of the node has its data. Files are imported only if that loses nothing. As in Redis,
-//! append-only files go before the RDB file.
+//! append-only files go before the RDB file, unless that is [newer](kv_transfer::candidates).
 //!
 //! | the files | the node has no keys | it has keys |
 //! |---|---|---|
@@ -14,10 +14,12 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::path::Path;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
 use kv_node::storage::append_only::AppendOnly;
 use kv_node::storage::ledger::{self, Ledger};
+use kv_transfer::candidates::Candidates;
 use kv_values::rdb::Target;
 
 use crate::plan::Plan;
@@ -25,8 +27,13 @@ use crate::plan::Plan;
 /// The first bytes of an RDB file, in which its writer names itself.
 const HEAD_BYTES: u64 = 64;
 
+/// The inode and the length of a file, if it exists. A server replaces a file, or appends to it.
+type Stamp = Option<(u64, u64)>;
+
 #[derive(Default)]
 pub struct Found {
+    /// The files that Redis would load, as they were before they were read.
+    stamps: Vec<(PathBuf, Stamp)>,
     /// The checksum of the RDB file.
     pub(crate) dump: Option<u128>,
     /// The checksums of the append-only files that have data.
@@ -39,8 +46,6 @@ pub struct Found {
     is_log_unused: bool,
     /// A node has served since the append-only files were written.
     is_guarded: bool,
-    /// The RDB file was changed after all append-only files.
-    pub(crate) is_dump_newer: bool,
     /// The server that has written the files.
     pub format: Option<Target>,
 }
@@ -67,24 +72,35 @@ impl Found {
     /// Reads all files. `append_only` is `None` if those files belong to another instance.
     ///
     /// # Errors
-    /// A file cannot be read, or `appendonly no` would pass over writes.
+    /// A file cannot be read, Redis still writes it, or `appendonly no` would pass over writes.
     pub fn survey(plan: &Plan, append_only: Option<&Path>, ledger: &Ledger) -> Result<Found, String> {
         let rdb = plan.rdb_file();
+        let files = append_only.map(AppendOnly::at);
+        let mut paths = vec![rdb.clone()];
+        if let Some(files) = files.as_ref().filter(|_| plan.is_append_only) {
+            paths.push(files.entry());
+            paths.extend(files.list().unwrap_or_default().files);
+        }
+        let stamps = Vec::from_iter(paths.into_iter().map(|path| (path.clone(), stamp(&path))));
         let dump = ledger::checksum_of(&rdb).map_err(|error| format!("{}: {error}", rdb.display()))?;
-        let mut found = Found { dump, format: writer_of(&rdb).or(ledger.format), ..Found::default() };
-        let Some(files) = append_only.map(AppendOnly::at) else { return Ok(found) };
+        let mut found = Found { stamps, dump, format: writer_of(&rdb).or(ledger.format), ..Found::default() };
+        let Some(files) = files else { return Ok(found) };
         let failed = |error: io::Error| format!("{error}. Restore {files} from a backup, or move them away");
+        files.check_unused().map_err(|error| format!("{error}, or give this one its own appendfilename"))?;
         let checksums = files.checksums().map_err(failed)?;
         if !plan.is_append_only {
-            let Some((path, _)) = checksums.iter().find(|(_, it)| found.is_foreign(**it, ledger)) else {
+            if !checksums.values().any(|checksum| found.is_foreign(*checksum, ledger)) {
                 return Ok(found);
-            };
-            return Err(format!(
-                "{} may have writes that {} lacks. Start with --appendonly yes to import the append-only files, or \
-                 move them away",
-                path.display(),
-                rdb.display()
-            ));
+            }
+            return Err(match dump {
+                Some(_) => {
+                    format!("{} may have different keys. {}", Candidates::new(&rdb, &files), choice(&rdb))
+                }
+                None => format!(
+                    "{} may have keys. Start with --appendonly yes to import the append-only files, or move them away",
+                    files.shown()
+                ),
+            });
         }
         found.checksums = checksums.values().copied().collect();
         let listing = files.list().map_err(failed)?;
@@ -94,8 +110,6 @@ impl Found {
             found.format = ledger.format.or(found.format);
         }
         let Some((base, increments)) = listing.files.split_first() else { return Ok(found) };
-        let changed = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
-        found.is_dump_newer = listing.files.iter().all(|path| changed(path) < changed(&rdb));
         if !listing.is_guarded {
             found.extended_base = checksums.get(base).copied().filter(|_| !increments.is_empty());
             found.is_log_empty = checksums.is_empty();
@@ -108,6 +122,18 @@ impl Found {
             (_, format) => format,
         };
         Ok(found)
+    }
+
+    /// # Errors
+    /// A file has changed since the survey, because its server was still running.
+    pub(crate) fn check_unchanged(&self) -> Result<(), String> {
+        let Some((path, _)) = self.stamps.iter().find(|(path, before)| stamp(path) != *before) else {
+            return Ok(());
+        };
+        Err(format!(
+            "{} has changed during the start. Stop the server that writes it, and start again",
+            path.display()
+        ))
     }
 
     /// The table of the module.
@@ -141,6 +167,18 @@ impl Found {
     }
 }
 
+fn stamp(path: &Path) -> Stamp {
+    path.metadata().ok().map(|file| (file.ino(), file.len()))
+}
+
+/// Says how the user chooses between an RDB file and append-only files.
+pub(crate) fn choice(rdb: &Path) -> String {
+    format!(
+        "To use the RDB file, move the append-only files away. To use those, move {} away, and set appendonly yes",
+        rdb.display()
+    )
+}
+
 /// Returns the server that has written an RDB file, if the file names it. Moon's files do not.
 fn writer_of(path: &Path) -> Option<Target> {
     let mut head = Vec::new();
@@ -159,6 +197,28 @@ mod tests {
     use super::Source::{AppendOnly, Rdb};
     use super::Step::*;
     use super::*;
+
+    #[test]
+    fn a_file_that_is_created_replaced_or_extended_after_the_survey_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut plan = Plan::new(&[], Default::default()).unwrap();
+        plan.set_directory(folder.path().to_owned());
+        plan.is_append_only = true;
+        let append_only = folder.path().join(plan.append_only_name());
+        let [rdb, log] = ["dump.rdb", "appendonly.aof"].map(|name| folder.path().join(name));
+        let changes: [&dyn Fn() -> io::Result<()>; 4] = [
+            &|| std::fs::write(&rdb, "one"),
+            &|| kv_process::durable::replace(&rdb, "two"),
+            &|| std::fs::write(&log, "one"),
+            &|| std::fs::write(&log, "one two"),
+        ];
+        for change in changes {
+            let found = Found::survey(&plan, Some(&append_only), &Ledger::default()).unwrap();
+            assert_eq!(found.check_unchanged(), Ok(()));
+            change().unwrap();
+            assert!(found.check_unchanged().unwrap_err().contains("has changed during the start"));
+        }
+    }
 
     #[test]
     fn files_are_imported_only_if_no_acknowledged_write_is_lost() {

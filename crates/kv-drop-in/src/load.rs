@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -23,10 +23,11 @@ use kv_process::runtime::date::unix_time;
 use kv_protocol::command::{Call, Error, Program, Reply};
 use kv_store::acl::{DEFAULT, record};
 use kv_transfer::append_only::{self, Rules};
+use kv_transfer::candidates::Candidates;
 use kv_transfer::import::import_rdb;
 use kv_transfer::load::{Loaded, Policy};
 
-use crate::found::{Found, Source, Step};
+use crate::found::{self, Found, Source, Step};
 use crate::plan::{CONF_NAME, HEADER, Plan};
 use crate::process::{self, PidFile};
 
@@ -39,6 +40,9 @@ const STACK_BYTES: usize = 16 << 20;
 /// `maxmemory` while a cache is imported. With 0, the limit of a container would not apply either.
 const LOADING_LIMIT_BYTES: i64 = 1 << 44;
 
+/// The end of the new name of a file whose keys were not imported.
+const ASIDE: &str = ".not-imported";
+
 pub struct Start {
     pub plan: Plan,
     pub config: Config,
@@ -49,11 +53,12 @@ pub struct Start {
 }
 
 impl Start {
-    /// Called in a fiber, when the node holds the lock of its directory.
+    /// Called in a fiber, when the node holds the lock of its directory. If the node stops
+    /// meanwhile, it admits no client to the keys.
     ///
     /// # Errors
     /// Why the node must not serve.
-    pub fn load(self, node: &NodeApi, lifecycle: &Lifecycle) -> Result<(), String> {
+    pub fn load(mut self, node: &NodeApi, lifecycle: &Lifecycle) -> Result<(), String> {
         offload(|| self.pid_file.write());
         let ledger =
             offload(|| Ledger::read(&self.plan.node_directory())).map_err(|error| error.to_string())?;
@@ -61,8 +66,10 @@ impl Start {
         let has_keys = node.databases().iter().any(|counts| counts.keys > 0);
         let source = self.source_of(self.found.next_step(&ledger, has_keys))?;
         self.declare(node, &mut ledger)?;
-        lifecycle.declares_users.store(!self.plan.users.is_empty(), Ordering::Relaxed);
+        lifecycle.declares_users.store(self.plan.declares_users(), Ordering::Relaxed);
+        lifecycle.lacks_append_only.store(!self.plan.is_append_only, Ordering::Relaxed);
         lifecycle.databases.store(self.plan.databases, Ordering::Relaxed);
+        let mut passed_over = Vec::new();
         if let Some(source) = source {
             // The keys of the node stay valid until the files are known to be readable.
             ledger.is_importing |= !has_keys;
@@ -70,11 +77,22 @@ impl Start {
             lifecycle.admit();
             tracing::info!(target: "kvserver::redis_server::load", file = %self.name(source), "importing");
             let keys = self.open(source).map_err(explain)?;
+            passed_over = self.passed_over(source, &keys, &ledger)?;
             ledger.is_importing = true;
             self.record(&ledger)?;
             self.import(node, keys)
                 .map_err(|problem| format!("{}: {}", self.name(source), explain(problem)))?;
         }
+        offload(|| self.found.check_unchanged())?;
+        // Redis may start as soon as the port is closed, so no file changes after the last save.
+        let last_save = lifecycle.last_save.lock();
+        if last_save.is_some() {
+            return Ok(());
+        }
+        for path in &passed_over {
+            offload(|| move_aside(path))?;
+        }
+        self.found.dump.take_if(|_| passed_over.contains(&self.plan.rdb_file()));
         self.adopt_files(ledger)?;
         if let Err(error) = offload(|| self.write_conf()) {
             tracing::warn!(target: "kvserver::redis_server::load", %error, "cannot write {CONF_NAME}");
@@ -94,7 +112,7 @@ impl Start {
             Step::Serve => Ok(None),
             Step::Import(source) => Ok(Some(source)),
             Step::RefuseTwoTruths(source) => Err(format!(
-                "another program has written {file}, and {directory} has keys, too. Remove one of them: without \
+                "another program has written {file}, and {directory} has keys, too. Move one of them away: without \
                  {file} the node keeps its keys, and without {directory} it imports those of Redis",
                 file = self.name(source)
             )),
@@ -104,9 +122,11 @@ impl Start {
                 self.name(if self.plan.is_append_only { Source::AppendOnly } else { Source::Rdb })
             )),
             Step::RefuseStaleLog => Err(format!(
-                "{} differs from {}, which Redis has never loaded. Move the one that you do not want away",
-                self.name(Source::Rdb),
-                self.name(Source::AppendOnly)
+                "the directory has {}, which Redis has never loaded. Move the one that you do not want away",
+                offload(|| Candidates::new(
+                    &self.plan.rdb_file(),
+                    &self.files().expect("the survey has found them")
+                ))
             )),
         }
     }
@@ -117,10 +137,36 @@ impl Start {
 
     fn name(&self, source: Source) -> String {
         match self.files().filter(|_| source == Source::AppendOnly) {
-            Some(files) if files.single_file().is_file() => files.single_file().display().to_string(),
-            Some(files) => files.to_string(),
+            Some(files) => files.shown(),
             None => self.plan.rdb_file().display().to_string(),
         }
+    }
+
+    /// Returns the files that the node would later replace, although `keys` may lack theirs.
+    ///
+    /// # Errors
+    /// The RDB file is newer than the append-only files, and has other keys.
+    fn passed_over(&self, source: Source, keys: &File, ledger: &Ledger) -> Result<Vec<PathBuf>, String> {
+        let Some(files) = self.files().filter(|_| source == Source::AppendOnly) else {
+            return Ok(Vec::new());
+        };
+        let mut paths = offload(|| files.unlisted()).map_err(|error| error.to_string())?;
+        if self.found.dump.is_none_or(|dump| ledger.dumps.contains(&dump)) {
+            return Ok(paths);
+        }
+        let rdb = self.plan.rdb_file();
+        let keys = keys.try_clone().map_err(|error| error.to_string())?;
+        on_thread(move || {
+            let both = Candidates::new(&rdb, &files);
+            match both.have_same_keys(&keys) {
+                true => {}
+                false if both.is_rdb_newer() => {
+                    return Err(format!("{both} have different keys. {}", found::choice(&rdb)));
+                }
+                false => paths.push(rdb),
+            }
+            Ok(paths)
+        })
     }
 
     /// Records that the node has the keys of all files, and guards the append-only files. With
@@ -195,15 +241,12 @@ impl Start {
         let Some(files) = self.files().filter(|_| source == Source::AppendOnly) else {
             return offload(|| File::open(&rdb)).map_err(|error| format!("{}: {error}", rdb.display()));
         };
-        if self.found.is_dump_newer {
-            tracing::warn!(
-                target: "kvserver::redis_server::load",
-                "{} is newer, but with appendonly yes it is not loaded, as in Redis",
-                rdb.display()
-            );
-        }
-        let renames = self.config.settings.rename_commands.clone();
-        let rules = Rules { renames, refuses_torn_tail: self.plan.refuses_torn_tail, skips_others: false };
+        let rules = Rules {
+            renames: self.config.settings.rename_commands.clone(),
+            refuses_torn_tail: self.plan.refuses_torn_tail,
+            damaged_tail_bytes: Some(self.plan.damaged_tail_bytes),
+            skips_others: false,
+        };
         let directory = self.plan.node_directory();
         on_thread(move || {
             let keys = tempfile::tempfile_in(&directory);
@@ -278,6 +321,25 @@ impl Start {
         }
         kv_process::durable::replace(&path, &text)
     }
+}
+
+/// Gives a file a name that is free, and that no server loads or replaces.
+fn move_aside(path: &Path) -> Result<(), String> {
+    let named = |number: u64| {
+        let mut name = path.as_os_str().to_owned();
+        name.push(format!("{ASIDE}-{number}"));
+        PathBuf::from(name)
+    };
+    let aside = (1..u64::MAX).map(named).find(|it| it.symlink_metadata().is_err()).expect("a name is free");
+    std::fs::rename(path, &aside)
+        .map_err(|error| format!("cannot move {} aside: {error}", path.display()))?;
+    tracing::warn!(
+        target: "kvserver::redis_server::load",
+        "{} was not imported, and may have other keys. It is now {}",
+        path.display(),
+        aside.display()
+    );
+    Ok(())
 }
 
 /// Runs `work` on a new thread. One of the blocking pool would hold up a node that stops meanwhile.

@@ -160,7 +160,7 @@ impl PidFile {
 
     pub(crate) fn write(&self) {
         let Some(path) = &self.path else { return };
-        let written = std::fs::write(path, format!("{}\n", std::process::id()));
+        let written = std::fs::write(path, pid_line());
         self.is_written.store(written.is_ok(), Ordering::SeqCst);
         if let Err(error) =
             written.and_then(|()| std::fs::set_permissions(path, Permissions::from_mode(0o644)))
@@ -174,9 +174,17 @@ impl PidFile {
         }
     }
 
+    /// Removes the file if it names this process. Another server may run already, or still.
     pub fn remove(&self) {
-        if let Some(path) = self.path.as_ref().filter(|_| self.is_written.load(Ordering::SeqCst)) {
+        let is_own = |path: &&PathBuf| std::fs::read_to_string(path).is_ok_and(|text| text == pid_line());
+        if let Some(path) =
+            self.path.as_ref().filter(is_own).filter(|_| self.is_written.load(Ordering::SeqCst))
+        {
             let _ = std::fs::remove_file(path); // the next start replaces it
         }
     }
+}
+
+fn pid_line() -> String {
+    format!("{}\n", std::process::id())
 }

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use kv_node::storage::append_only::AppendOnly;
 use kv_process::runtime::date::CLOCK;
-use kv_store::machine::{Replay, ReplayError};
+use kv_store::machine::{Replay, ReplayError, Tail};
 use kv_store::redis::renames::Renames;
 use kv_store::replication::append_only::AofError;
 
@@ -40,6 +40,8 @@ pub struct Rules {
     pub renames: Renames,
     /// `aof-load-truncated no`
     pub refuses_torn_tail: bool,
+    /// `aof-load-corrupt-tail-max-size`. `None` where that setting does not exist.
+    pub damaged_tail_bytes: Option<u64>,
     pub skips_others: bool,
 }
 
@@ -105,8 +107,21 @@ pub fn replay(files: Files, rules: Rules, out: &File) -> Result<Vec<String>, Str
         let length = file.metadata().map_err(|error| format!("{name}: {error}"))?.len();
         let mut progress = Progress::new();
         let input = BufReader::with_capacity(BUFFER_BYTES, file);
-        let end = replay.file(input, |offset| progress.bytes(offset, Some(length)));
-        let end = end.map_err(|error| format!("{name}: {error}. {}", remedy(&error)))?;
+        let damaged_tail_bytes = rules.damaged_tail_bytes.filter(|_| index + 1 == files.len());
+        // As in Redis, the tail must be shorter than the limit.
+        let tail_from = (length + 1).saturating_sub(damaged_tail_bytes.unwrap_or(0));
+        let tail = replay.file(input, tail_from, |offset| progress.bytes(offset, Some(length)));
+        let Tail { offset: end, is_damaged } = tail.map_err(|error| {
+            let setting = damaged_tail_bytes.and_then(|_| setting_for(&error, length));
+            format!("{name}: {error}. {}{}", remedy(&error), setting.unwrap_or_default())
+        })?;
+        if is_damaged {
+            warnings.push(format!(
+                "{name} has a damaged tail at offset {end}: its {} bytes are left out",
+                length - end
+            ));
+            continue;
+        }
         let torn = format!("{name} ends with an incomplete write at offset {end}");
         if end >= length {
             continue;
@@ -141,4 +156,12 @@ fn remedy(error: &ReplayError) -> &'static str {
             "Restore the file from a backup"
         }
     }
+}
+
+/// Returns the advice for the setting that would leave out the damage in a file of `length` bytes.
+fn setting_for(error: &ReplayError, length: u64) -> Option<String> {
+    let ReplayError::Commands(AofError::Malformed(offset) | AofError::Overlong(offset)) = error else {
+        return None;
+    };
+    Some(format!(". `aof-load-corrupt-tail-max-size {}` does the same", length.saturating_sub(*offset) + 1))
 }

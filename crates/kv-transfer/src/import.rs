@@ -54,8 +54,9 @@ pub fn import_files(
     let named = |problem: &dyn std::fmt::Display| format!("{name}: {problem}");
     let import = |file: &File| import_rdb(clerk, file, assumed, policy.clone()).map_err(|it| named(&it));
     let mut is_torn_backup = false;
-    let files = match append_only::find(path)? {
-        Some(files) => append_only::open(&files)?,
+    let found = append_only::find(path)?;
+    let files = match &found {
+        Some(files) => append_only::open(files)?,
         None => {
             let file = files::open(path).map_err(|error| named(&error))?;
             if let Some(loaded) = import(&file)? {
@@ -74,8 +75,11 @@ pub fn import_files(
     let paths = Vec::from_iter(files.iter().map(|(path, _)| path.clone()));
     let lengths_before = lengths(&paths);
     let keys = files::temporary().map_err(|error| named(&error))?;
-    let warnings =
+    let mut warnings =
         append_only::replay(files, Rules { skips_others: policy.skips_others, ..Rules::default() }, &keys)?;
+    if let Some(files) = &found {
+        warnings.extend(crate::candidates::check_directory(path, files, &keys)?);
+    }
     let mut loaded = import(&keys)?.expect("a replay writes no commands");
     loaded.warnings.extend(warnings);
     loaded.warnings.extend(is_torn_backup.then(|| named(&TORN_BACKUP)));

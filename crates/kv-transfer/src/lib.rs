@@ -20,6 +20,7 @@ macro_rules! say {
 
 pub mod append_only;
 pub mod backup;
+pub mod candidates;
 pub mod export;
 pub mod files;
 pub mod follow;

@@ -96,6 +96,8 @@ pub struct Plan {
     rename_pairs: String,
     /// `aof-load-truncated no`
     pub(crate) refuses_torn_tail: bool,
+    /// `aof-load-corrupt-tail-max-size`
+    pub(crate) damaged_tail_bytes: u64,
     /// The addresses of `bind`, each with whether the machine must have it.
     addresses: Vec<(IpAddr, bool)>,
     /// `None` before the first `save`.
@@ -146,6 +148,7 @@ impl Plan {
             renames: Renames::default(),
             rename_pairs: String::new(),
             refuses_torn_tail: false,
+            damaged_tail_bytes: 0,
             addresses: addresses("* -::*")?,
             save_points: None,
             saving_signals: [false; 2],
@@ -239,6 +242,11 @@ impl Plan {
     /// Whether a stop by a signal writes the RDB file, also without save points.
     pub(crate) fn saves_at_signal(&self) -> bool {
         self.saving_signals.contains(&true)
+    }
+
+    /// Whether the configuration is the place of the users, even if its `aclfile` is empty.
+    pub(crate) fn declares_users(&self) -> bool {
+        self.acl_file.is_some() || !self.users.is_empty()
     }
 
     pub(crate) fn has_password(&self) -> bool {
@@ -345,7 +353,7 @@ impl Plan {
         if keys.remove("rename_commands").is_some() {
             notes += "# Add rename_commands, with the two values of each rename-command.\n";
         }
-        if self.acl_file.is_some() || !self.users.is_empty() {
+        if self.declares_users() {
             notes += "# Create the users once, with ACL SETUSER.\n";
         }
         for (&name, &value) in self.settings.iter().filter(|(name, _)| **name != MEMORY_SETTING) {
@@ -427,6 +435,7 @@ impl Plan {
             // `Tls::note` has taken the value.
             _ if name.starts_with("tls-") => {}
             "aof-load-truncated" => self.refuses_torn_tail = !yes_or_no(value)?,
+            "aof-load-corrupt-tail-max-size" => self.damaged_tail_bytes = size(value)?,
             "bind" => self.addresses = addresses(value)?,
             "unixsocket" => self.set_file("unix_socket", value),
             "unixsocketperm" if value == "0" => _ = self.keys.remove("unix_socket_mode"),

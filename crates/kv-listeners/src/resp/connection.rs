@@ -165,6 +165,10 @@ impl Drop for ClientConnection<'_> {
         if self.memory.account.is_evicted() {
             self.report_eviction();
         }
+        if self.session.has_shut_down {
+            #[expect(clippy::mem_forget, reason = "the end of the process closes the socket")]
+            std::mem::forget(self.stream.share());
+        }
         self.session.end_pushes(self.server, self.connection);
         if let Some(cluster) = self.server.node.cluster() {
             cluster.remove_client(self.connection.id);

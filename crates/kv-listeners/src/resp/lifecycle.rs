@@ -8,6 +8,7 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
+use fiber_runtime::sync::Mutex;
 use kv_process::runtime::stop::Stop;
 use kv_store::redis::NO_SUCH_DATABASE;
 
@@ -24,12 +25,17 @@ pub struct Lifecycle {
     started: Stop,
     /// Begins with `SHUTDOWN`.
     pub shutdown: Stop,
+    /// The result of the last save, after which no file of Redis changes. Whoever changes those
+    /// files at a start or a stop holds the lock.
+    pub last_save: Mutex<Option<Result<(), String>>>,
     /// The client, or `shutdown-on-sigterm`, has said `SAVE`.
     pub demands_save: AtomicBool,
     /// The client has said `NOSAVE`.
     pub skips_save: AtomicBool,
     /// The next start undoes changes of some users. It is set before clients are admitted.
     pub declares_users: AtomicBool,
+    /// It runs as `redis-server` without `appendonly yes`. It is set before clients are admitted.
+    pub lacks_append_only: AtomicBool,
     /// The value of `databases`. It is set before clients are admitted.
     pub databases: AtomicI64,
 }
@@ -46,9 +52,15 @@ impl Lifecycle {
     }
 
     /// Whether the store may lack keys of the RDB file.
-    pub(crate) fn is_loading(&self) -> bool {
+    pub fn is_loading(&self) -> bool {
         // Pairs with `serve`.
         self.is_loading.load(Ordering::Acquire)
+    }
+
+    /// The value of `appendonly` that clients see. Under the name `redis-server`, scripts choose the
+    /// files by it. Any other node has its log.
+    pub(crate) fn is_append_only(&self) -> bool {
+        !self.lacks_append_only.load(Ordering::Relaxed)
     }
 
     /// Returns whether the declared users are in force. Waits a short time for them.

@@ -8,11 +8,19 @@
 //! With `appendonly yes`, Redis ignores that file. A stop then also writes the keys as the base of
 //! the [append-only files](AppendOnly).
 //!
+//! A single `redis-server` stops in this order, so Redis can start as soon as the port is closed:
+//!
+//! ```text
+//!   holds all writes ──► last save ──► closes the port ──► exits, which ends `SHUTDOWN`
+//!                            └─ fails after `SHUTDOWN` ──► guards the files, releases the writes
+//! ```
+//!
 //! The node never reads the file: its data is in its log and its snapshots.
 
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -47,6 +55,8 @@ const POLL: Duration = Duration::from_millis(10);
 /// Bytes that are written at a time.
 const WRITE_BYTES: usize = 1 << 20;
 
+const FOREIGN: &str = "another program has written it, and it may have newer keys: move it away";
+
 pub struct RdbFile {
     path: PathBuf,
     config: Arc<Config>,
@@ -62,6 +72,8 @@ pub struct RdbFile {
 #[derive(Clone, Copy)]
 pub(crate) struct SaveStatus {
     pub(crate) is_saving: bool,
+    /// The last save is over.
+    is_final: bool,
     pub(crate) has_failed: bool,
     pub(crate) saves: u64,
     /// Seconds since 1970 of the last save, or of the start.
@@ -84,6 +96,17 @@ pub enum Saving {
     Never,
 }
 
+/// Why the files are saved for a stop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Occasion {
+    /// `SHUTDOWN`. If the save fails, the node goes on.
+    Command,
+    /// `SHUTDOWN FORCE`
+    ForcedCommand,
+    /// The node stops, for whichever reason.
+    End,
+}
+
 /// The right to write the file. There is one at a time.
 pub(crate) struct Save(Arc<RdbFile>);
 
@@ -104,6 +127,7 @@ impl RdbFile {
             save_points: Spin::new(config.settings.rdb_save.clone()),
             status: Spin::new(SaveStatus {
                 is_saving: false,
+                is_final: false,
                 has_failed: false,
                 saves: 0,
                 saved_at: unix_time().as_secs(),
@@ -131,18 +155,50 @@ impl RdbFile {
         self.group.store.summary().revision.saturating_sub(self.status().revision.unwrap_or(0))
     }
 
-    /// `None` while another save is in progress.
+    /// `None` while another save is in progress, and after the last one.
     pub(crate) fn try_begin(self: &Arc<Self>) -> Option<Save> {
-        let was_saving = self.status.lock(|status| std::mem::replace(&mut status.is_saving, true));
-        (!was_saving).then(|| Save(Arc::clone(self)))
+        let is_taken = self.status.lock(|it| it.is_final || std::mem::replace(&mut it.is_saving, true));
+        (!is_taken).then(|| Save(Arc::clone(self)))
     }
 
-    /// Writes the files that Redis would load, unless they have all changes. Returns whether the
-    /// RDB file has all of them.
+    /// Whether the node runs as `redis-server` without other members. Only such a node holds the
+    /// writes for its last save: a cluster goes on.
+    pub fn is_alone(&self) -> bool {
+        let replica = self.group.replica.get();
+        self.lifecycle.is_redis_server && replica.is_none_or(|it| it.members().members().len() == 1)
+    }
+
+    /// Writes the files that Redis would load, unless they have all changes. After the last save,
+    /// it only returns the result of that save.
     ///
     /// # Errors
     /// Why one of the files may lack writes.
-    pub fn save_for_stop(self: &Arc<Self>, saving: Saving) -> Result<bool, String> {
+    pub fn save_for_stop(self: &Arc<Self>, saving: Saving, occasion: Occasion) -> Result<(), String> {
+        let mut last_save = self.lifecycle.last_save.lock();
+        if let Some(result) = &*last_save {
+            return result.clone();
+        }
+        let save = loop {
+            match self.try_begin() {
+                Some(save) => break save,
+                None => time::sleep(POLL),
+            }
+        };
+        let is_alone = self.is_alone();
+        let result = self.write_files(&save, saving, is_alone);
+        if let Err(problem) = &result
+            && occasion == Occasion::Command
+        {
+            tracing::error!(target: "kvserver::rdb_file", problem, "SHUTDOWN is refused");
+            self.cancel_stop();
+        } else if is_alone || occasion == Occasion::End {
+            self.status.lock(|status| status.is_final = true);
+            *last_save = Some(result.clone());
+        }
+        result
+    }
+
+    fn write_files(&self, save: &Save, saving: Saving, is_alone: bool) -> Result<(), String> {
         let ledger = self.ledger()?;
         let append_only = ledger.as_ref().and_then(|ledger| ledger.append_only.as_deref());
         let append_only = append_only.filter(|_| self.lifecycle.is_redis_server).map(AppendOnly::at);
@@ -157,30 +213,32 @@ impl RdbFile {
                     "no save points: Redis would start without keys, unless SHUTDOWN SAVE stops the node"
                 );
             }
-            return Ok(false);
+            return Ok(());
         } else if self.lifecycle.is_loading() {
             return match ledger.is_none_or(|ledger| ledger.is_importing || ledger.is_stopped) {
-                true => Ok(false),
+                true => Ok(()),
                 false => {
                     Err("the node had not loaded its log yet. Start it again, and stop it when it is ready"
                         .to_owned())
                 }
             };
         }
-        let save = loop {
-            match self.try_begin() {
-                Some(save) => break save,
-                None => time::sleep(POLL),
-            }
-        };
+        if is_alone {
+            // A script may use its whole time, and its write needs more.
+            let deadline = time::now() + self.config.settings.request_timeout_ms * 2;
+            self.group
+                .hold_writes(deadline)
+                .map_err(|error| format!("writes are still in flight: {error}"))?;
+        }
         let saved = if writes_rdb && !self.is_current() { save.write() } else { Ok(()) };
         let is_saved = writes_rdb && saved.is_ok();
         let appended = append_only.map_or(Ok(()), |files| self.save_base(&files, is_saved));
-        saved.and(appended).map(|()| is_saved)
+        saved.and(appended)?;
+        if is_saved && is_alone { self.record_stop() } else { Ok(()) }
     }
 
-    /// Guards the append-only files again, because the node goes on after a refused `SHUTDOWN`.
-    pub(crate) fn cancel_stop(&self) {
+    /// Guards the append-only files again, and releases the writes.
+    fn cancel_stop(&self) {
         let has_saved = self.status.lock(|status| status.base_revision.take()).is_some();
         let path = self.ledger().ok().flatten().and_then(|ledger| ledger.append_only).filter(|_| has_saved);
         if let Some(files) = path.as_deref().map(AppendOnly::at)
@@ -193,6 +251,7 @@ impl RdbFile {
                 "cannot keep Redis from loading old append-only files"
             );
         }
+        self.group.release_writes();
     }
 
     /// Records that the RDB file has all keys, and that the node takes no more writes. A stop
@@ -200,7 +259,7 @@ impl RdbFile {
     ///
     /// # Errors
     /// The ledger cannot be written.
-    pub fn record_stop(&self) -> Result<(), String> {
+    fn record_stop(&self) -> Result<(), String> {
         let Some(ledger) = self.ledger()? else { return Ok(()) };
         offload(|| Ledger { is_stopped: true, ..ledger }.write(&self.directory()))
             .map_err(|error| error.to_string())
@@ -341,13 +400,18 @@ fn write(pin: &Pin, path: &Path, target: Target, directory: &Path) -> io::Result
     }
     let Some(mut ledger) = ledger else { return new.replace(path).map(|()| report) };
     if old.as_ref().map(ledger::checksum).transpose()?.is_some_and(|old| !ledger.dumps.contains(&old)) {
-        return Err(io::Error::other(
-            "another program has written it, and it may have newer keys: move it away",
-        ));
+        return Err(io::Error::other(FOREIGN));
     }
     let checksum = ledger::checksum(new.file())?;
     ledger.dumps.insert(checksum);
     ledger.write(directory)?;
+    // A Redis in the same directory may save while this file goes to the disk.
+    new.file().sync_all()?;
+    if path.metadata().ok().map(|it| it.ino())
+        != old.as_ref().map(File::metadata).transpose()?.map(|it| it.ino())
+    {
+        return Err(io::Error::other(FOREIGN));
+    }
     new.replace(path)?;
     ledger.dumps = BTreeSet::from([checksum]);
     ledger.write(directory).map(|()| report)
@@ -363,6 +427,7 @@ fn write_base(
     directory: &Path,
 ) -> io::Result<PathBuf> {
     let mut ledger = Ledger::read(directory)?.unwrap_or_default();
+    files.check_unused()?;
     if let Some((file, _)) = files.checksums()?.iter().find(|(_, checksum)| !ledger.bases.contains(checksum))
     {
         let file = file.display();

@@ -127,6 +127,9 @@ pub(super) fn run(group: &Group) {
         }
         let is_idle = taken.is_empty();
         group.liveness.set_has_jobs(!is_idle);
+        if group.holds_writes() {
+            taken.extract_if(.., |job| job.is_held()).for_each(|job| job.finish(Err(JobError::Again)));
+        }
         let mut jobs = Jobs::from_iter(taken.drain(..));
         while let Some(deadline) = jobs.iter().map(|job| job.head().deadline).max() {
             if let Err(error) = executor.batch(&mut jobs, deadline) {

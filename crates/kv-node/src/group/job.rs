@@ -98,6 +98,10 @@ impl<T: Operation> Task for Job<T> {
         &self.head
     }
 
+    fn is_held(&self) -> bool {
+        T::IS_THROTTLED
+    }
+
     fn take(&mut self) -> bool {
         self.is_taken = self.is_taken || self.reply.take();
         self.is_taken

@@ -17,6 +17,7 @@
 //! - `memory`: `max_memory`; `eviction`; `budget`.
 //! - `presence`: the blocked clients of all nodes. `load`: the slots that are written most.
 //! - `loading`, `watchdog`: whether this node can serve. `transfer`: a leader that cannot.
+//! - `gate`: holds writes during the last save of a node.
 //! - `throttle`: delays writes while a snapshot is late. `defragmenter`: its switch and figures.
 
 mod budget;
@@ -26,6 +27,7 @@ mod dialect;
 mod eviction;
 mod executor;
 mod expiry;
+mod gate;
 mod job;
 mod load;
 mod loading;
@@ -152,6 +154,7 @@ pub struct Group {
     /// Begins when the node sends its clients away, before it stops.
     drain: Stop,
     pub freezes: freezes::Freezes,
+    gate: gate::Gate,
     /// The background jobs of the node that fail.
     pub failures: Failures,
     host: Box<dyn Host>,
@@ -192,6 +195,7 @@ impl Group {
             stop: Stop::default(),
             drain: Stop::default(),
             freezes: freezes::Freezes::default(),
+            gate: gate::Gate::default(),
             failures: host.failures(),
             host: Box::new(host),
             jobs,
@@ -232,6 +236,7 @@ impl Group {
     pub fn close(&self) {
         self.stop.begin();
         self.queue.close();
+        self.gate.changed.notify_all();
         self.scripts.kill(Duration::ZERO);
         self.store.changes().notify();
     }
@@ -409,6 +414,9 @@ impl Group {
         loop {
             if let Some(answers) = self.write_once(batch, needs_lua, options)? {
                 return Ok(answers);
+            }
+            if T::IS_THROTTLED {
+                self.wait_at_gate(options.deadline);
             }
             if time::now() >= options.deadline {
                 return Err(Error::refused(Refusal::Overloaded));

@@ -32,7 +32,7 @@ pub type Answers = SmallVec<[Answer<Program>; 1]>;
 pub trait Operation: Clone + Send + Sync + 'static {
     type Output: Clone + Send + 'static;
 
-    /// Whether it waits while a snapshot is late.
+    /// Whether it waits while a snapshot is late, and at a closed [gate](super::gate).
     const IS_THROTTLED: bool = true;
 
     fn needs(&self) -> Needs;

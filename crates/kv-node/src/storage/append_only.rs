@@ -14,9 +14,11 @@
 //! is set aside for one with an unknown command. A new base ends that.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use kv_process::durable::{self, replace};
@@ -122,6 +124,15 @@ impl AppendOnly {
         Err(io::Error::other(problem))
     }
 
+    /// Returns the files that have data, and that Redis would not load.
+    ///
+    /// # Errors
+    /// As [`AppendOnly::list`].
+    pub fn unlisted(&self) -> io::Result<Vec<PathBuf>> {
+        let listed = BTreeSet::from_iter(self.list()?.files);
+        Ok(self.files()?.into_iter().filter(|path| has_data(path) && !listed.contains(path)).collect())
+    }
+
     /// Returns the files that have data, with their checksums. Redis adds an empty file and
     /// rewrites the manifest at its start, and that is no write.
     ///
@@ -136,6 +147,34 @@ impl AppendOnly {
             checksums.extend(has_data(&path).then_some((path, checksum)));
         }
         Ok(checksums)
+    }
+
+    /// Refuses the files of a running Redis: it would lose its later writes with them. It finds only
+    /// the processes that `/proc` shows to this user.
+    ///
+    /// # Errors
+    /// A process has one of the files open for writing.
+    pub fn check_unused(&self) -> io::Result<()> {
+        let files =
+            BTreeMap::from_iter(self.files()?.into_iter().map(|it| (it.file_name().map(OsString::from), it)));
+        let entries = |path: &Path| path.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+        let identity = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
+        let written_through = |descriptor: PathBuf| {
+            // The name goes first: a look at any other file may wait for its file system.
+            let file = files.get(&descriptor.read_link().ok()?.file_name().map(OsString::from))?;
+            let writes = descriptor.symlink_metadata().ok()?.mode() & 0o200 != 0;
+            (writes && identity(&descriptor)? == identity(file)?).then_some(file)
+        };
+        for process in entries(Path::new("/proc")).take_while(|_| !files.is_empty()) {
+            if let Some(file) = entries(&process.join("fd")).find_map(written_through) {
+                return Err(io::Error::other(format!(
+                    "process {} still appends to {}: stop that server first",
+                    process.file_name().unwrap_or_default().display(),
+                    file.display()
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Keeps Redis from loading the files. Without any, `target` decides where Redis would look.
@@ -194,6 +233,17 @@ impl AppendOnly {
     pub fn remove(&self) -> io::Result<()> {
         remove(&self.manifest())?;
         self.files()?.iter().try_for_each(|path| remove(path))
+    }
+
+    /// The file that Redis opens first: the manifest, or else the single file.
+    pub fn entry(&self) -> PathBuf {
+        Some(self.manifest()).filter(|path| path.exists()).unwrap_or_else(|| self.single_file())
+    }
+
+    /// Names the single file if there is one, and else the files in the directory.
+    pub fn shown(&self) -> String {
+        let single = self.single_file();
+        if single.is_file() { single.display().to_string() } else { self.to_string() }
     }
 
     fn manifest(&self) -> PathBuf {

@@ -32,7 +32,7 @@ mod sweeps;
 #[cfg(test)]
 pub mod tests;
 
-pub use replay::{Replay, ReplayError};
+pub use replay::{Replay, ReplayError, Tail};
 pub use snapshot::{Frozen, SnapshotError};
 
 use std::collections::BTreeSet;

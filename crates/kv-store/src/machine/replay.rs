@@ -49,6 +49,13 @@ impl From<io::Error> for ReplayError {
     }
 }
 
+/// The part of a file that follows its last complete write. It may be empty.
+pub struct Tail {
+    pub offset: u64,
+    /// It is more than the beginning of a write.
+    pub is_damaged: bool,
+}
+
 /// Holds all keys in memory. It runs scripts, so it is used on a thread without fibers. After an
 /// error it is not used again.
 pub struct Replay {
@@ -78,24 +85,32 @@ impl Replay {
         replay
     }
 
-    /// Applies the next file, and calls `progress` with offsets in it. Returns the offset at which
-    /// the file ends, or its torn tail begins.
+    /// Applies the next file, and calls `progress` with offsets in it. Damage from the offset
+    /// `tail_from` on counts as the tail of the file.
     ///
     /// # Errors
     /// The file is damaged, or has a command that fails.
     pub fn file(
         &mut self,
         mut file: impl BufRead + Seek,
+        tail_from: u64,
         mut progress: impl FnMut(u64),
-    ) -> Result<u64, ReplayError> {
+    ) -> Result<Tail, ReplayError> {
         file.rewind()?;
         let head = file.fill_buf()?;
         let has_preamble = head.starts_with(b"REDIS") || head.starts_with(b"VALKEY");
         let start = if has_preamble { self.preamble(&mut file, &mut progress)? } else { 0 };
         // The end is known first, so a transaction of any size needs no buffer.
-        let end = CommandReader::new(&mut file, start).find_end()?;
+        let tail = match CommandReader::new(&mut file, start).find_end() {
+            Err(AofError::Malformed(damage) | AofError::Overlong(damage)) if damage >= tail_from => {
+                file.seek(SeekFrom::Start(start))?;
+                let intact = io::Read::take(&mut file, damage - start);
+                Tail { offset: CommandReader::new(intact, start).find_end()?, is_damaged: true }
+            }
+            end => Tail { offset: end?, is_damaged: false },
+        };
         file.seek(SeekFrom::Start(start))?;
-        let mut commands = CommandReader::new(file.take(end - start), start);
+        let mut commands = CommandReader::new(file.take(tail.offset - start), start);
         self.applier.link = Link::default();
         self.repeat(|applier, batch| {
             let result = commands.next(|offset, words| {
@@ -104,7 +119,7 @@ impl Replay {
             })?;
             Ok(result.transpose()?.is_some())
         })?;
-        Ok(end)
+        Ok(tail)
     }
 
     /// Counts the keys and writes that no store can hold, by reason.

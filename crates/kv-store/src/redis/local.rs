@@ -7,7 +7,7 @@ use kv_protocol::command::events::Topic;
 #[rustfmt::skip]
 pub enum Local {
     Auth, Hello, Quit, Reset, Select, Http, Multi, Discard, Unwatch, Info, Monitor, Role, Time, Lastsave, Wait,
-    MemoryStats, WaitAof, Save, Bgsave, Shutdown, Replconf, Sync,
+    MemoryStats, WaitAof, Save, Bgsave, RewriteAof, Shutdown, Replconf, Sync,
     Subscribe(Topic), Unsubscribe(Topic), Client(Client), Acl(Acl), Cluster(Cluster), Config(Config), Slowlog(Slowlog),
     ReadOnly, Latency(Latency), Sentinel(Sentinel),
 }

@@ -17,7 +17,7 @@ use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, delete, put, set_
 pub(super) fn rows() -> Vec<Spec> {
     family("generic", "keyspace", TYPES_SINCE, [
         read("dump key", dump).key(1, RO | ACCESS).doc("Serializes a value for RESTORE, here or in Redis.")
-            .differs("The payload is not compressed, and has at most 64 MiB. That of a hash whose fields expire is for Redis 7.4 and later, not for Valkey."),
+            .differs("The payload is not compressed, and has at most 64 MiB. It has the form of Redis 7.4, so [other servers refuse some values](import-export.md#single-keys)."),
         write("restore key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", restore)
             .key(1, OW | UPDATE).flags(DENYOOM).categories("dangerous").doc("Sets a key to what DUMP has returned, here or in Redis.")
             .differs("Takes any version whose encoding it knows. The payload may have four times `max_command_bytes`, if `memory_budget` has eight times its length. The value must fit into `max_frame_bytes`. `IDLETIME` and `FREQ` have no effect."),

@@ -32,8 +32,8 @@ pub(super) fn rows() -> Vec<Spec> {
         local("bgsave [SCHEDULE]", Local::Bgsave).flags(FILES).doc("Does the same in the background."),
         local("lastsave", Local::Lastsave).flags(ALWAYS | FAST).categories("admin dangerous")
             .doc("Returns when the RDB file was written.").differs("Without `rdb_file` it returns this node's clock."),
-        plain("bgrewriteaof", |_| Ok(Reply::Status("Background append only file rewriting started".into()))).flags(FILES)
-            .doc("Accepted: the log is compacted automatically."),
+        local("bgrewriteaof", Local::RewriteAof).flags(FILES).doc("Accepted: the log is compacted automatically.")
+            .differs("Refused by a node that runs as `redis-server`, where a script would expect new append-only files. Use `BGSAVE`."),
         local("shutdown [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]", Local::Shutdown).flags(MANAGES | NO_MULTI | ALLOW_BUSY)
             .doc("Stops a node that runs as redis-server.").differs("Otherwise refused: the service manager or a signal stops a node."),
         plain("lolwut [VERSION version]", |_| Ok(Reply::Verbatim { format: *b"txt", text: LOLWUT.into() })).flags(READONLY | FAST)
@@ -66,7 +66,7 @@ pub(super) fn rows() -> Vec<Spec> {
         local("acl|log [count|RESET]", Local::Acl(Acl::Log)).flags(MANAGES)
             .doc("Lists the requests that this node has denied.").differs("Does not list refusals inside scripts."),
         local("acl|save", Local::Acl(Acl::Save)).flags(MANAGES).doc("Accepted: the users are on disk.")
-            .differs("Refused by a `redis-server` that declares users, because each start applies those."),
+            .differs("Refused by a `redis-server` that has `user` lines or an `aclfile`, because each start applies those."),
         local("acl|setuser username [rule...]", Local::Acl(Acl::SetUser)).flags(MANAGES).not_in_multi(NO_USERS_IN_MULTI)
             .doc("Adds or changes a user.").differs("Refused in transactions."),
         local("acl|users", Local::Acl(Acl::Users)).flags(MANAGES).doc("Lists the names of the users."),

@@ -37,6 +37,8 @@ pub(super) fn spawn(node: Arc<Node>, load: Load, events: Sender<Event>) {
             return;
         }
         match load(node.api(), &node.lifecycle) {
+            // The node stops.
+            Ok(()) if node.lifecycle.is_loading() => {}
             Ok(()) => manager::notify(manager::READY),
             Err(problem) => {
                 let error = NodeError::System { action: "start", source: io::Error::other(problem) };

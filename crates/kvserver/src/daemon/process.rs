@@ -145,9 +145,6 @@ pub(crate) fn run_process(
         }
         supervise(running, options, &stop, &stops, reload.as_deref())
     });
-    if let Some(path) = &settings.unix_socket {
-        let _ = std::fs::remove_file(path); // the next start replaces it
-    }
     // The node has ended. The remaining fibers are cancelled in any order.
     drop(exit_on_panic);
     let report = runtime.stop(Duration::from_millis(100));

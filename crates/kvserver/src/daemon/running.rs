@@ -7,7 +7,7 @@ use std::time::Duration;
 use fiber_rpc::ServerHandle;
 use fiber_runtime::sync::WaitGroup;
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
-use kv_listeners::resp::rdb_file::Saving;
+use kv_listeners::resp::rdb_file::{Occasion, Saving};
 use kv_listeners::{http, resp};
 use kv_node::error::NodeError;
 
@@ -48,42 +48,48 @@ impl Running {
         self.resp.iter().for_each(|(listener, _)| listener.drain(self.node.config.settings.drain_ms));
     }
 
-    /// Ends the connections of clients, and writes the files for Redis with all their writes.
-    /// Returns at once without `rdb_file`. Called in a fiber.
+    /// Writes the files for Redis with all writes of this node's clients, and ends their
+    /// connections. Returns at once without `rdb_file`. Called in a fiber.
     pub(super) fn save(&mut self, grace: Duration) -> Result<(), String> {
-        let Some(file) = &self.node.rdb_file else { return Ok(()) };
-        if let Some((handle, served)) = self.resp.take() {
+        let Some(file) = self.node.rdb_file.clone() else { return Ok(()) };
+        if !file.is_alone() {
             // A listener that was cancelled is closed, too.
-            let _ = shutdown(move || handle.shutdown(grace), served).join();
+            let _ = self.close_resp(grace).map(JoinHandle::join);
         }
         let lifecycle = &self.node.lifecycle;
-        let replica = self.node.group.replica.get();
-        let is_alone =
-            lifecycle.is_redis_server && replica.is_some_and(|it| it.members().members().len() == 1);
-        if is_alone {
-            // `kvctl` and the Rust client write through the peer port.
-            self.rpc.shutdown(time::now() + LAST_CALLS);
-        }
         let saving =
             match [&lifecycle.demands_save, &lifecycle.skips_save].map(|it| it.load(Ordering::SeqCst)) {
                 [true, _] => Saving::Always,
                 [_, true] => Saving::Never,
                 _ => Saving::IfUsed,
             };
-        let has_all_keys = file.save_for_stop(saving)?;
-        if has_all_keys && is_alone { file.record_stop() } else { Ok(()) }
+        let saved = file.save_for_stop(saving, Occasion::End);
+        // A held write would use all of the time.
+        let grace = if self.node.group.holds_writes() { grace.min(LAST_CALLS) } else { grace };
+        let _ = self.close_resp(grace).map(JoinHandle::join);
+        saved
+    }
+
+    /// Begins to close the Redis listener, unless it is closed.
+    fn close_resp(&mut self, grace: Duration) -> Option<JoinHandle<()>> {
+        let (handle, served) = self.resp.take()?;
+        if let Some(path) = &self.node.config.settings.unix_socket {
+            // Once the port is closed, the name may be that of the next server's socket.
+            let _ = std::fs::remove_file(path);
+        }
+        Some(shutdown(move || handle.shutdown(grace), served))
     }
 
     /// Lets running requests finish, transfers the leadership, and ends everything. Called in a
     /// fiber.
-    pub(crate) fn stop(self, grace: Duration) {
+    pub(crate) fn stop(mut self, grace: Duration) {
         let deadline = time::now() + grace;
         // The rest is for the leadership transfer and the log.
         let grace = grace.mul_f32(0.6);
         // The clients of this node's listeners finish their requests first. The other nodes are
         // served meanwhile.
         let listeners: Vec<JoinHandle<()>> = [
-            self.resp.map(|(handle, served)| shutdown(move || handle.shutdown(grace), served)),
+            self.close_resp(grace),
             self.http.map(|(handle, served)| shutdown(move || handle.shutdown(grace), served)),
         ]
         .into_iter()

@@ -2,6 +2,7 @@
 
 mod append_only;
 mod settings;
+mod stops;
 
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::rc::Rc;

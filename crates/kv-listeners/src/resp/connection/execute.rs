@@ -19,6 +19,7 @@ use super::subscribe::shares_barrier;
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::local;
+use crate::resp::rdb_file::Save;
 use crate::resp::reply::Answer;
 
 /// The approximate size of the replies that the node is asked for at a time; the rest of the batch
@@ -113,6 +114,7 @@ impl ClientConnection<'_> {
             let changes_state = changes_replies || changes_reads || changes_monitoring;
             if changes_state || !matches!(next, Next::Request) {
                 self.execute_planned(batch, planned, read_mode)?;
+                self.session.scheduled_save.take().into_iter().for_each(Save::spawn);
             }
             if !matches!(next, Next::Request | Next::Reply) {
                 self.perform(next, batch.request(request))?;
@@ -181,12 +183,13 @@ impl ClientConnection<'_> {
     }
 
     /// Whether a request may change how those before it are executed, if they are not by then, or
-    /// asks the cluster while it is planned.
+    /// asks the cluster or saves the keys while it is planned.
     fn changes_execution(&self, words: Arguments<'_>) -> bool {
         let is = |name: &[u8]| words.len() > 0 && words.get(0).eq_ignore_ascii_case(name);
         let waits = is(b"wait") || is(b"waitaof");
         let asks_cluster = !self.has_newest_users || is(b"cluster") || is(b"config") || is(b"acl") || waits;
-        asks_cluster || is(b"readonly") || (self.session.tracking.is_some() && is(b"client"))
+        let saves = is(b"save") || is(b"bgsave") || is(b"shutdown");
+        asks_cluster || saves || is(b"readonly") || (self.session.tracking.is_some() && is(b"client"))
     }
 
     /// Has the node execute the first of some programs, or refuses them.

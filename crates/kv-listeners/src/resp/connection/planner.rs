@@ -273,7 +273,7 @@ impl ClientConnection<'_> {
                         // If it is not executed, the connection returns to the database before. A
                         // monitoring client is shown its own commands behind the reply.
                         let changes_more = self.session.database != database || self.session.is_monitor;
-                        let needs_reply = is_watched || changes_more;
+                        let needs_reply = is_watched || changes_more || self.session.scheduled_save.is_some();
                         if !needs_reply {
                             shown.drain(..).for_each(|line| self.show(Some(line)));
                         } else if self.server.monitors.are_there() {

@@ -182,6 +182,7 @@ impl ClientConnection<'_> {
             }
         }
         match self.backlog.take() {
+            backlog if self.session.has_shut_down => _ = backlog.map(|it| it.drain()),
             None => listener::linger(self.stream),
             Some(backlog) => {
                 if backlog.drain() {

@@ -23,6 +23,8 @@ const SAVE: &str = "save";
 const TRACKING: &str = "latency-tracking";
 const PERCENTILES: &str = "latency-tracking-info-percentiles";
 
+const IMMUTABLE: &str = "can't set immutable config: it is set in the node's configuration file";
+
 /// `INFO` computes each percentile for each command.
 const MAX_PERCENTILES: usize = 100;
 
@@ -67,7 +69,7 @@ fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
         (TRACKING, if latencies.is_tracking.load(Ordering::Relaxed) { "yes" } else { "no" }.into()),
         (PERCENTILES, percentiles.join(" ")),
         (SAVE, save_points.unwrap_or_default()),
-        ("appendonly", "yes".into()),
+        ("appendonly", if context.server.lifecycle.is_append_only() { "yes" } else { "no" }.into()),
         ("appendfsync", "always".into()),
         (MEMORY, context.server.max_memory().to_string()),
         (POLICY_SETTING, context.server.policy().into()),
@@ -220,6 +222,7 @@ fn read(server: &ServerState, name: &str, present: &str, value: &[u8]) -> Result
         MEMORY if server.node.max_memory().is_some() => {
             memory(value).map(|bytes| Some(bytes.cast_signed())).ok_or("argument must be a memory value")
         }
+        "dir" | "dbfilename" | "unixsocket" if value != present.as_bytes() => Err(IMMUTABLE),
         _ if value.eq_ignore_ascii_case(present.as_bytes())
             && (name != EVENTS_SETTING || value.is_empty()) =>
         {
@@ -238,7 +241,7 @@ fn read(server: &ServerState, name: &str, present: &str, value: &[u8]) -> Result
         _ if FIXED.iter().any(|(own, _)| *own == name) => memory(value.strip_prefix(b"-").unwrap_or(value))
             .map(|_| None)
             .ok_or("argument couldn't be parsed into an integer"),
-        _ => Err("can't set immutable config: it is set in the node's configuration file"),
+        _ => Err(IMMUTABLE),
     }
 }
 

@@ -229,7 +229,7 @@ fn persistence_section(source: &Source<'_>, put: Put<'_>) {
         put(&format!("loading_loaded_{unit}"), &done);
         put("loading_loaded_perc", &format!("{:.2}", 100.0 * done as f64 / total.max(1) as f64));
     }
-    put("aof_enabled", &1);
+    put("aof_enabled", &u8::from(source.server.lifecycle.is_append_only()));
     // The log is never rewritten: a snapshot replaces its oldest files.
     put("aof_rewrite_in_progress", &0);
     put("aof_rewrite_scheduled", &0);

@@ -46,6 +46,7 @@ use super::encode::{Output, Version};
 use super::pipeline::Pipeline;
 use super::ports::PortKind;
 use super::push::tracking::Tracking;
+use super::rdb_file::Save;
 use super::replication::Handshake;
 use super::state::ServerState;
 use crate::listener::Connection;
@@ -100,6 +101,10 @@ pub(super) struct Session {
     pub(super) version: Version,
     /// The connection ends after the replies to the requests so far.
     pub(super) quit: bool,
+    /// It has stopped the node, so its connection ends with the process.
+    pub(super) has_shut_down: bool,
+    /// A `BGSAVE` within `EXEC`, which begins after the writes of the transaction.
+    pub(super) scheduled_save: Option<Save>,
     /// Who the client is.
     pub(super) login: Login,
     /// The database that `SELECT` has chosen.
@@ -136,6 +141,8 @@ impl Session {
         Session {
             version: Version::default(),
             quit: false,
+            has_shut_down: false,
+            scheduled_save: None,
             login,
             database: 0,
             replies: Replies::Sent,
@@ -275,6 +282,7 @@ fn answer(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {
         Local::Lastsave => saving::lastsave(context),
         Local::Save => saving::save(context),
         Local::Bgsave => saving::bgsave(context, words),
+        Local::RewriteAof => saving::rewrite_append_only(context),
         Local::Shutdown => saving::shutdown(context, words),
         Local::Role => role::role(context),
         Local::Wait => cluster::wait(context, words),

@@ -1,5 +1,5 @@
-//! `SAVE`, `BGSAVE`, `LASTSAVE` and `SHUTDOWN`. Without `rdb_file` a save writes nothing: the log
-//! has every acknowledged write on disk.
+//! `SAVE`, `BGSAVE`, `BGREWRITEAOF`, `LASTSAVE` and `SHUTDOWN`. Without `rdb_file` a save writes
+//! nothing: the log has every acknowledged write on disk.
 
 use std::sync::atomic::Ordering;
 
@@ -7,7 +7,7 @@ use kv_process::runtime::date::unix_time;
 
 use super::{Context, lower};
 use crate::resp::decode::Arguments;
-use crate::resp::rdb_file::Saving;
+use crate::resp::rdb_file::{Occasion, Saving};
 
 const IN_PROGRESS: &str = "ERR Background save already in progress";
 
@@ -29,9 +29,23 @@ pub(super) fn bgsave(context: &mut Context<'_>, words: Arguments<'_>) {
     }
     if let Some(file) = &context.server.rdb_file {
         let Some(save) = file.try_begin() else { return context.out.error(IN_PROGRESS) };
+        if context.session.is_in_exec {
+            context.session.scheduled_save = Some(save);
+            return context.out.simple("Background saving scheduled");
+        }
         save.spawn();
     }
     context.out.simple("Background saving started");
+}
+
+/// `BGREWRITEAOF`. New append-only files would be of no use: they stay guarded while the node runs.
+pub(super) fn rewrite_append_only(context: &mut Context<'_>) {
+    match context.server.lifecycle.is_redis_server {
+        true => context
+            .out
+            .error("ERR only a shutdown writes the append-only files: use BGSAVE, and copy the RDB file"),
+        false => context.out.simple("Background append only file rewriting started"),
+    }
 }
 
 pub(super) fn lastsave(context: &mut Context<'_>) {
@@ -39,8 +53,8 @@ pub(super) fn lastsave(context: &mut Context<'_>) {
     context.out.count(file.map_or_else(|| unix_time().as_secs(), |file| file.status().saved_at));
 }
 
-/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]`. As in Redis, success has no reply, and the file
-/// is complete when the connection ends.
+/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]`. As in Redis, success has no reply, and the
+/// connection ends with the process.
 pub(super) fn shutdown(context: &mut Context<'_>, words: Arguments<'_>) {
     let lifecycle = &context.server.lifecycle;
     if !lifecycle.is_redis_server {
@@ -63,14 +77,19 @@ pub(super) fn shutdown(context: &mut Context<'_>, words: Arguments<'_>) {
         (_, true) => Saving::Never,
         _ => Saving::IfUsed,
     };
-    let saved = context.server.rdb_file.as_ref().map_or(Ok(false), |file| file.save_for_stop(saving));
+    let occasion = if has("force") { Occasion::ForcedCommand } else { Occasion::Command };
+    // `CLIENT KILL` must not leave the node with its writes held.
+    let saved = fiber_runtime::shielded(|| {
+        context.server.rdb_file.as_ref().map_or(Ok(()), |file| file.save_for_stop(saving, occasion))
+    });
     if saved.is_err() && !has("force") {
-        context.server.rdb_file.iter().for_each(|file| file.cancel_stop());
+        context.session.pipeline.renew();
         return context.out.error("ERR Errors trying to SHUTDOWN. Check logs.");
     }
-    // The stop saves again what has changed or has failed, and its exit status has the result.
+    // A node with other members saves again at its end.
     lifecycle.demands_save.store(has("save"), Ordering::SeqCst);
     lifecycle.skips_save.store(has("nosave"), Ordering::SeqCst);
     lifecycle.shutdown.begin();
     context.session.quit = true;
+    context.session.has_shut_down = true;
 }

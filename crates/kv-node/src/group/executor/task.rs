@@ -12,6 +12,9 @@ use super::JobBatch;
 pub(in crate::group) trait Task: Send {
     fn head(&self) -> &Head;
 
+    /// Whether a closed [gate](crate::group::gate) holds it.
+    fn is_held(&self) -> bool;
+
     /// Returns whether the client still waits. From now on it cannot take the job back.
     fn take(&mut self) -> bool;
 

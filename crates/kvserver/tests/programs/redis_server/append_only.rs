@@ -40,7 +40,7 @@ fn nothing_expires_before_the_last_command_and_a_restart_imports_nothing() {
     let first = commands("PEXPIREAT k0 1000; PEXPIREAT k1 1000; SELECT 1; SET relative v EX 9000");
     let second = commands("APPEND k0 w; APPEND k1 w; PERSIST k0; MULTI; DEL k0");
     volume.write_log(&[&dump("k", 2), &first, &second]);
-    volume.assert_refused(&[], "Start with --appendonly yes");
+    volume.assert_refused(&[], "set appendonly yes");
     volume.assert_refused(
         &["--appendonly", "yes", "--aof-load-truncated", "no"],
         "incomplete write at offset 87",
@@ -168,4 +168,80 @@ fn a_renamed_command_is_replayed_under_both_names() {
     volume.write_log(&[&commands("SET a 1; put b 2")]);
     let _server = volume.start(&["--appendonly", "yes", "--rename-command", "SET", "PUT"]);
     assert_eq!(volume.ask("mget a b"), "1\n2");
+}
+
+impl Volume {
+    /// Gives a file the date of a day in January 2001.
+    fn set_day(&self, name: &str, day: u64) {
+        let date = std::time::UNIX_EPOCH + Duration::from_secs((11_322 + day) * 86_400);
+        std::fs::File::open(self.path(name)).unwrap().set_modified(date).unwrap();
+    }
+}
+
+#[test]
+fn a_newer_rdb_file_with_other_keys_is_a_choice_and_an_older_one_is_moved_aside() {
+    let volume = Volume::new();
+    let target = Volume::new();
+    let _target = target.start(&[]);
+    let import = || target.import(&["--force", volume.path("").to_str().unwrap()]);
+    volume.write_log(&[&commands("SET k0 old"), b""]);
+    volume.set_day("appendonlydir/appendonly.aof.1.base.aof", 2);
+    volume.write("dump.rdb", dump("k", 1));
+    volume.set_day("dump.rdb", 3);
+    for output in [volume.server(&[]).output().unwrap(), volume.server(&FLAGS).output().unwrap(), import()] {
+        assert_fails(&output, 1, "dump.rdb of 2001-01-03T00:00:00Z and ");
+        assert_fails(&output, 1, "appendonly.aof* of 2001-01-02T00:00:00Z");
+    }
+    assert_eq!(target.ask("dbsize"), "0");
+
+    volume.set_day("dump.rdb", 1);
+    assert_fails(&import(), 0, "the older RDB file is left out");
+    volume.write("dump.rdb.not-imported-1", "earlier");
+    volume.write("appendonlydir/appendonly.aof.9.incr.aof", "not in the manifest");
+    let server = volume.start(&FLAGS);
+    assert_eq!(volume.ask("get k0"), "old");
+    server.stop();
+    let read = |name| std::fs::read(volume.path(name)).unwrap();
+    assert_eq!(read("dump.rdb.not-imported-1"), b"earlier");
+    assert_eq!(read("dump.rdb.not-imported-2"), dump("k", 1));
+    assert_eq!(read("appendonlydir/appendonly.aof.9.incr.aof.not-imported-1"), b"not in the manifest");
+}
+
+#[test]
+fn a_newer_rdb_file_with_the_same_keys_is_no_choice() {
+    let volume = Volume::new();
+    volume.write_log(&[&commands("SET k1 v; SET k0 v; SET gone v PXAT 1000"), b""]);
+    volume.set_day("appendonlydir/appendonly.aof.1.base.aof", 1);
+    volume.write("dump.rdb", dump("k", 2));
+    let _server = volume.start(&FLAGS);
+    assert_eq!(std::fs::read(volume.path("dump.rdb")).unwrap(), dump("k", 2));
+}
+
+#[test]
+fn files_to_which_a_process_appends_are_neither_imported_nor_replaced() {
+    let volume = Volume::new();
+    volume.write_log(&[&commands("SET k v"), b""]);
+    let increment = volume.path("appendonlydir/appendonly.aof.1.incr.aof");
+    let append = || std::fs::File::options().append(true).open(&increment).unwrap();
+    let writer = append();
+    volume.assert_refused(&FLAGS, "still appends to");
+    drop(writer);
+    let _reader = std::fs::File::open(&increment).unwrap();
+    let _server = volume.start(&FLAGS);
+    let _writer = append();
+    assert!(volume.ask("shutdown").starts_with("ERR Errors trying"));
+    assert!(increment.exists());
+}
+
+#[test]
+fn a_damaged_tail_is_left_out_if_it_is_shorter_than_the_setting() {
+    let volume = Volume::new();
+    let tail = [commands("MULTI; SET k lost"), vec![0; 8]].concat();
+    volume.write_log(&[&dump("k", 1), &[commands("SET k v"), tail].concat()]);
+    let flags = |bytes| {
+        ["--appendonly", "yes", "--aof-load-truncated", "no", "--aof-load-corrupt-tail-max-size", bytes]
+    };
+    volume.assert_refused(&flags("8"), "`aof-load-corrupt-tail-max-size 9`");
+    let _server = volume.start(&flags("9"));
+    assert_eq!(volume.ask("mget k0 k"), "v\nv");
 }
