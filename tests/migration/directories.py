@@ -1,17 +1,20 @@
 #!/usr/bin/env python3
 """Starts Moon as `redis-server` in the directories of Redis 6.2, 7.0 and 8.8 and of Valkey 9.1, with all forms of append-only files.
+With the last two it also checks that no start or stop loses a key, beside a writer and beside a server that still runs.
 
     directories.py KVSERVER [WORD...]
 
 It takes the words and the variables of run.py, which runs a few of these tests, and REDIS6_DIR.
 """
 
+import contextlib
 import ctypes
 import os
 import platform
 import random
 import shutil
 import signal
+import socket
 import struct
 import subprocess
 import sys
@@ -21,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from data import DATABASES, Load, Writes, value
-from servers import HOST, PORTS, TIMEOUT, Client, Machine, Moon, kill, passes, stop, wait
+from servers import HOST, PORTS, TIMEOUT, Client, Machine, Moon, Redis, Refused, kill, passes, stop, wait
 
 SEED = int(os.environ.get("SEED", "1"))
 LIBRARY = "#!lua name=%s\nredis.register_function('%s', function() return 7 end)"
@@ -146,6 +149,164 @@ def killed(machine: Machine, program: str, has_preamble: bool = True) -> None:
     visit(*directory.moon)
 
 
+def contents_of(directory: Path) -> dict[Path, bytes]:
+    """Returns the files of Redis."""
+    return {path: path.read_bytes() for path in [*directory.glob("*.rdb"), *directory.glob("appendonlydir/*")]}
+
+
+def is_closed(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((HOST, port)) != 0
+
+
+def end(directory: Directory, how: str) -> None:
+    """Returns when a script would start the next server: after SHUTDOWN, or when the port is closed."""
+    if how == "SIGTERM":
+        directory.process.terminate()
+        wait("the port closes", lambda: is_closed(directory.port))
+    else:
+        with contextlib.suppress(ConnectionResetError):
+            Client(directory.port)(*how.split())
+
+
+def round_trips(machine: Machine, program: str, append_only: str, stops: list[str]) -> None:
+    """A nearly full directory goes to Moon and back, with each kind of stop, while a client writes."""
+    flags = ["--appendonly", append_only, "--appendfsync", "always", "--maxmemory", "12mb", "--pidfile", "pid", "--unixsocket", "socket"]
+    directory = Directory(machine, program, *flags)
+    redis, keys, orders, writers = directory.start(program), 0, [0], list[Client]()
+    while int(redis.info("used_memory")) < 0.85 * (12 << 20):
+        redis.pipeline([["SET", keys + number, os.urandom(5000).hex()] for number in range(10)])
+        keys += 10
+
+    def order() -> None:
+        try:
+            writers[:] = writers or [Client(directory.port)]
+            count = writers[0]("INCR", "orders")
+        except (OSError, Refused):
+            writers.clear()
+            return
+        assert count > orders[0], f"order {count} follows order {orders[0]}"
+        orders[0] = count
+
+    def await_orders() -> None:
+        goal = orders[0] + 20
+        wait("further orders", lambda: orders[0] > goal or not load.is_alive())
+        assert Client(directory.port)("DBSIZE") == keys + 1
+
+    with Load(order) as load:
+        for trip, how in enumerate(stops):
+            stop(directory.process)
+            if trip > 0 and (append_only == "no" or "NOSAVE" in stops[trip - 1]):
+                assert "another program has written" in directory.refusal(*directory.moon)
+                shutil.rmtree(directory.path / "node-0")
+            directory.start(*directory.moon)
+            node = directory.process
+            await_orders()
+            end(directory, how)
+            directory.start(program)
+            await_orders()
+            assert node.wait(TIMEOUT) == 0
+            assert int((directory.path / "pid").read_text()) == directory.process.pid and (directory.path / "socket").is_socket()
+        # Its files must still be those that Redis has open.
+        kill(directory.process) if append_only == "yes" else stop(directory.process)
+        directory.start(program)
+        await_orders()
+    assert not list(directory.path.rglob("*.not-imported-*"))
+
+
+def two_candidates(machine: Machine, program: str) -> None:
+    """The RDB file of a graceful shutdown is no rival of the append-only files. That of a later run without them is one."""
+    directory, cluster, writes = Directory(machine, program), Moon(machine), Writes(SEED)
+    redis = directory.start(program)
+    for _ in range(100):
+        redis.pipeline(writes.batch())
+    redis.pipeline([["SELECT", 0], ["SET", "counter", 1], ["FUNCTION", "LOAD", LIBRARY % ("early", "early")]])
+    stop(directory.process)
+    os.utime(directory.path / "dump.rdb", (time.time() + 1,) * 2)
+    cluster.kvctl("import", directory.path)
+    same = Directory(machine, program, copy_of=directory)
+    assert same.start(*same.moon)("GET", "counter") == "1" and not list(same.path.rglob("*.not-imported-*"))
+
+    directory.flags += ["--appendonly", "no"]
+    directory.start(program)("INCR", "counter")
+    stop(directory.process)
+    before = contents_of(directory.path)
+    for is_copy in (False, True):
+        # A copy of a later day has lost the dates of the files.
+        for path in directory.path.glob("appendonlydir/*") if is_copy else []:
+            os.utime(path, (time.time() + 86_400,) * 2)
+        assert "have different keys" in cluster.kvctl("import", "--force", directory.path, fails=True)
+        for append_only in ("yes", "no"):
+            directory.flags[-1] = append_only
+            assert "have different keys" in directory.refusal(*directory.moon)
+    assert contents_of(directory.path) == before
+    cluster.kvctl("import", "--force", directory.path / "dump.rdb")
+    shutil.move(directory.path / "appendonlydir", machine.directory)
+    assert [cluster.client()("GET", "counter"), directory.start(*directory.moon)("GET", "counter")] == ["2", "2"]
+
+
+def beside_a_server(machine: Machine, program: str) -> None:
+    """The node changes no file of a server that still runs in the directory, at the same port or at another one."""
+    directory, other = Directory(machine, program, "--appendfsync", "always"), Directory(machine, program)
+    other.flags += ["--dir", directory.path]
+    redis = directory.start(program)
+    redis.pipeline([["SET", "k", 1], ["SAVE"]])
+    before = contents_of(directory.path)
+    for node in (directory, other):
+        assert f"process {directory.process.pid} still appends" in node.refusal(*node.moon)
+    assert contents_of(directory.path) == before
+
+    redis("CONFIG", "SET", "appendonly", "no")
+    shutil.rmtree(directory.path / "appendonlydir")
+    other.flags += ["--appendonly", "no"]
+    moon = other.start(*other.moon)
+    redis.pipeline([["SET", "k", 2], ["SAVE"]])
+    before = contents_of(directory.path)
+    replies = moon.pipeline([["SAVE"], ["SHUTDOWN"], ["INCRBY", "k", 10]])
+    assert [type(reply) for reply in replies] == [Refused, Refused, int], replies
+    stop(other.process)
+    assert other.process.returncode == 1 and contents_of(directory.path) == before
+
+
+def damaged_tail(machine: Machine, program: str) -> None:
+    """The limit of `aof-load-corrupt-tail-max-size` is that of Redis."""
+    original = Directory(machine, program)
+    original.start(program)("SET", "k", 1)
+    end(original, "SHUTDOWN NOSAVE")
+    with max(original.path.glob("*/*.incr.aof")).open("ab") as last:
+        last.write(b"garbage\r\n")
+    for is_moon in (False, True):
+        directory = Directory(machine, program, "--aof-load-corrupt-tail-max-size", 9, copy_of=original)
+        server = directory.moon if is_moon else [program]
+        assert "aof-load-corrupt-tail-max-size" in directory.refusal(*server)
+        directory.flags[-1] = 10
+        assert directory.start(*server)("GET", "k") == "1"
+
+
+def tenfold(machine: Machine, program: str) -> None:
+    """Ten times the keys and bytes of a request and of a buffer, in all databases, go to Moon and back."""
+    directory = Directory(machine, program, "--auto-aof-rewrite-percentage", 0)
+    redis, libraries = directory.start(program), 1000
+    for database in reversed(range(16)):
+        redis.pipeline([["SELECT", database], *(["SET", key, os.urandom(150).hex()] for key in range(2560))])
+    redis.pipeline([["FUNCTION", "LOAD", LIBRARY % (f"l{number}", f"f{number}")] for number in range(libraries)])
+    for server in (directory.moon, [program]):
+        end(directory, "SHUTDOWN")
+        client = directory.start(*server)
+        assert client("INFO", "keyspace").count("keys=2560,") == 16 and len(client("FUNCTION", "LIST")) == libraries
+
+
+def with_a_replica(machine: Machine, program: str) -> None:
+    """As after SHUTDOWN of Redis, a replica has the last write."""
+    directory, replica = Directory(machine, program), Redis(machine, program).client()
+    moon = directory.start(*directory.moon)
+    replica("REPLICAOF", HOST, directory.port)
+    wait("the replica has its copy", lambda: replica.info("master_link_status") == "up")
+    with contextlib.suppress(ConnectionResetError):
+        moon.pipeline([*(["SET", key, "v" * 5000] for key in range(1000)), ["SHUTDOWN", "NOSAVE"]])
+    wait("the replica has all writes", lambda: replica("DBSIZE") == 1000)
+
+
 def exec_confined() -> None:
     """Runs the program of the arguments under a filter that kills it at a call of RESOURCES."""
     load, jump_if_equal, answer, deny, allow = 0x20, 0x15, 6, 0x80000000, 0x7FFF0000
@@ -180,6 +341,14 @@ def main(kvserver: str, *words: str) -> bool:
     servers["valkey-9.1"] = programs.valkey("valkey-server")
     forms: dict[str, Callable[[Machine, str], None]] = {"preamble": killed, "commands": lambda machine, program: killed(machine, program, False)}
     named = {f"{form} {server}": (test, str(program)) for server, program in servers.items() for form, test in forms.items()}
+    stops = ["SHUTDOWN", "SIGTERM", "SHUTDOWN SAVE NOW", "SHUTDOWN FORCE"]
+    rules: dict[str, Callable[[Machine, str], None]] = {
+        "round_trips with RDB": lambda machine, program: round_trips(machine, program, "no", stops),
+        "round_trips with AOF": lambda machine, program: round_trips(machine, program, "yes", [*stops, "SHUTDOWN NOSAVE"]),
+    }
+    rules |= {test.__name__: test for test in (two_candidates, beside_a_server, tenfold, with_a_replica)}
+    named |= {f"{name} {server}": (test, str(servers[server])) for server in ("redis-8.8", "valkey-9.1") for name, test in rules.items()}
+    named["damaged_tail redis-8.8"] = (damaged_tail, str(servers["redis-8.8"]))
     chosen = [name for name in named if all(word in name for word in words)]
     results = [passes(name, named[name][0], os.path.abspath(kvserver), named[name][1]) for name in chosen]
     print(f"directories: {sum(results)} of {len(results)} passed")
