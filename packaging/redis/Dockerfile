@@ -6,6 +6,7 @@ ENV PATH=/usr/local/bin:/usr/bin:/bin MOON_IMAGE_USER=999
 VOLUME /data
 WORKDIR /data
 EXPOSE 6379
-HEALTHCHECK --interval=5s --start-period=10m CMD redis-cli ping | grep -qE '^(PONG|NOAUTH)'
+# Without the password, PING would get NOAUTH from a node that cannot serve, too. The variable is a port, or an address with one.
+HEALTHCHECK --interval=5s --start-period=10m CMD at=${KVSERVER_NODE0HTTP:-21940}; case $at in *:*) ;; *) at=127.0.0.1:$at ;; esac; wget -q -Y off -O - "http://$at/readyz"
 ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["redis-server"]

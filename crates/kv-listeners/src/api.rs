@@ -207,6 +207,10 @@ pub trait Cluster: Send + Sync {
     /// The node [loads for long](kv_node::group::Group::loads_for_long).
     fn check_loaded(&self) -> Result<(), Error>;
 
+    /// Whether commands on keys get `LOADING`: this node loads and no other serves them, or its
+    /// leader reports that it cannot. It does not wait.
+    fn is_starting(&self) -> bool;
+
     /// Returns a state with every write that was acknowledged before the call.
     fn state_now(&self, deadline: Instant) -> Result<Pin, Error>;
 

@@ -257,6 +257,16 @@ impl Forwarder {
         self.forwarded.shown_by_leader.load(Ordering::Relaxed).max(self.group.store.view().published())
     }
 
+    /// Whether this node refuses requests for its own shard because it starts or loads. It does not
+    /// while another member can serve them.
+    pub fn is_starting(&self) -> bool {
+        match self.locate_own(None, Forwarding::ThroughOthers) {
+            Ok(Location::Here | Location::Unknown) => self.group.loads_for_long(),
+            Ok(_) => false,
+            Err(error) => matches!(error, Error::NotExecuted { reason: Refusal::Starting, .. }),
+        }
+    }
+
     /// How long a request waits for a leader to appear.
     fn wait_limit(&self, to: Destination, forwarding: Forwarding) -> Duration {
         match (to, forwarding) {

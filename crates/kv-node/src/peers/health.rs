@@ -136,7 +136,7 @@ impl FailureDetector {
     }
 
     /// The leader of this node, if it has reported that it loads or is stalled.
-    pub(crate) fn hindered_leader(&self) -> Option<NodeId> {
+    pub fn hindered_leader(&self) -> Option<NodeId> {
         let leader = self.group.replica.get()?.standing().2;
         self.observed.lock(|observed| observed.hindered_leader).filter(|id| Some(*id) == leader)
     }

@@ -12,6 +12,7 @@ use kv_admin::resharding::Resharder;
 use kv_admin::settings::StoredSettings;
 use kv_config::{Config, Settings};
 use kv_listeners::api::{Cluster, Execute, Serve, Status};
+use kv_listeners::resp::lifecycle::Lifecycle;
 use kv_node::auth::users::{Admission, Auth};
 use kv_node::forward::barrier::ReadBarrier;
 use kv_node::forward::clients::Clients;
@@ -70,6 +71,7 @@ pub(crate) struct Api {
     pub(super) dashboard: Arc<Dashboard>,
     pub(super) changes: Arc<MemberChanges>,
     pub(super) stored_settings: Arc<StoredSettings>,
+    pub(super) lifecycle: Arc<Lifecycle>,
 }
 
 impl Serve for Api {}
@@ -181,7 +183,12 @@ impl Status for Api {
         if self.group.is_draining() {
             return Err("node is stopping".to_owned());
         }
-        self.reporter.readiness()
+        self.reporter.readiness()?;
+        if self.lifecycle.is_loading() {
+            Err("loading: it imports the files of Redis".to_owned())
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -252,6 +259,10 @@ impl Cluster for Api {
 
     fn check_loaded(&self) -> Result<(), Error> {
         if self.group.loads_for_long() { Err(Error::refused(Refusal::Starting)) } else { Ok(()) }
+    }
+
+    fn is_starting(&self) -> bool {
+        self.forwarder.is_starting() || self.detector.hindered_leader().is_some()
     }
 
     fn read_local(

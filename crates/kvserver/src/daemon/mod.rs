@@ -135,6 +135,7 @@ pub struct Node {
     drift: Arc<DriftCheck>,
     topology: Arc<Topology>,
     inquiries: Arc<Inquiries>,
+    reporter: Arc<StatusReporter>,
     auditor: Arc<Auditor>,
     dashboard: Arc<Dashboard>,
     job_watch: Arc<JobWatch>,
@@ -340,6 +341,7 @@ impl Node {
             dashboard: Arc::clone(&dashboard),
             changes: Arc::clone(&changes),
             stored_settings,
+            lifecycle: Arc::clone(&lifecycle),
         });
         let service = KvService {
             config: Arc::clone(&config),
@@ -411,6 +413,7 @@ impl Node {
             backups,
             sharing,
             archiver,
+            reporter,
             lifecycle,
             rdb_file,
             consistency,

@@ -290,7 +290,9 @@ fn the_password_comes_from_a_file_and_is_never_shown() {
         text
     };
     assert!(ask("PING").starts_with("-NOAUTH"));
-    assert_eq!(ask("AUTH \"open sesame\"\r\nPING"), "+OK\r\n+PONG\r\n+OK\r\n");
+    let ping = || ask("AUTH \"open sesame\"\r\nPING");
+    wait_until("the end of the start", || !ping().contains("-LOADING"));
+    assert_eq!(ping(), "+OK\r\n+PONG\r\n+OK\r\n");
     node.signal("TERM");
     node.wait_for_end();
 

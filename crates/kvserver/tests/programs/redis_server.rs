@@ -382,6 +382,8 @@ fn clients_wait_for_an_import_and_an_interrupted_one_begins_again() {
     let mut server = volume.spawn(&[]);
     server.log.wait_for("importing");
     assert!(redis(volume.ports.resp, "GET old0").starts_with("-LOADING"));
+    assert!(redis(volume.ports.resp, "PING").starts_with("-LOADING"));
+    assert!(http_get(volume.ports.http, "/readyz").contains("not ready: loading: it imports"));
     wait_until("the first keys", || volume.ask("info keyspace").contains("db0"));
     drop(server);
     std::fs::remove_file(volume.path("dump.rdb")).unwrap();

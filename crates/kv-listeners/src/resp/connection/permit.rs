@@ -13,6 +13,7 @@ use kv_store::redis::{self, Local, Run, Spec};
 
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
+use crate::resp::ports::PortKind;
 use crate::resp::settings::Setting;
 use crate::resp::{access, local};
 
@@ -98,7 +99,25 @@ impl ClientConnection<'_> {
         if self.session.is_monitor && spec.has(READONLY | WRITE | SKIP_MONITOR) {
             return Err("ERR Replica can't interact with the keyspace".to_owned());
         }
+        if matches!(spec.run, Run::Plain(_)) && spec.name == "ping" {
+            return self.check_ping(words);
+        }
         Ok(())
+    }
+
+    /// Refuses `PING` while commands on keys get `LOADING`, because probes rely on that. A Sentinel
+    /// has no keys, and a transaction gets the refusal at its `EXEC`.
+    #[inline(never)]
+    fn check_ping(&mut self, words: Arguments<'_>) -> Result<(), String> {
+        let is_exempt = self.session.is_in_transaction()
+            || self.server.ports.kind(self.connection.local.port()) == PortKind::Sentinel;
+        if is_exempt || !self.server.node.cluster().is_some_and(|it| it.is_starting()) {
+            return Ok(());
+        }
+        // A library may resend the whole pipeline after this code, so the rest is refused.
+        let error = Error::refused(Refusal::Starting);
+        self.session.pipeline.note(Some(&error));
+        Err(self.error_line(words, &error))
     }
 
     /// Whether nothing outside the session speaks against a row that was [permitted](Self::permit).

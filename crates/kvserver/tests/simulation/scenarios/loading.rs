@@ -6,9 +6,9 @@ use std::time::Duration;
 use fiber_runtime::time;
 
 use super::scenario;
-use crate::client::Value;
+use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout};
-use crate::machine::Machine;
+use crate::machine::{Machine, RESP_PORT};
 use crate::pace::{self, Size};
 use crate::simulate::{SETTLE_TIME, within};
 use crate::trace;
@@ -164,6 +164,7 @@ fn a_follower_that_loads_forwards_commands_and_refuses_those_that_need_its_state
         let began = trace::now();
         let mut client = loader.connect();
         assert_eq!(client.call("INCR k"), Value::Integer(1001));
+        assert_eq!(client.call("PING").text(), "PONG");
         assert_eq!(client.call("BLPOP list 0").error_code(), Some("LOADING"));
         assert_eq!(client.call("SUBSCRIBE news").error_code(), Some("LOADING"));
         assert!(trace::now() - began < SECOND / 5);
@@ -184,7 +185,7 @@ fn a_single_node_that_replays_answers_loading_and_shows_its_progress() {
             time::sleep(if shares.is_empty() { SECOND } else { LOAD_TIME / 4 });
             let began = trace::now();
             let mut client = node.connect();
-            for request in ["GET k", "INCR k", "BLPOP list 0", "EVAL return 0"] {
+            for request in ["GET k", "PING", "PING hello", "INCR k", "BLPOP list 0", "EVAL return 0"] {
                 assert_eq!(client.call(request).error_code(), Some("LOADING"), "{request}");
             }
             assert!(trace::now() - began < SECOND / 10);
@@ -199,6 +200,33 @@ fn a_single_node_that_replays_answers_loading_and_shows_its_progress() {
         assert!(shares.is_sorted_by(|earlier, later| earlier < later), "{shares:?}");
         within(SETTLE_TIME, || node.readiness());
         assert_eq!(node.connect().call("GET k").number(), 1000);
+        assert_eq!(node.connect().call("PING").text(), "PONG");
+    });
+}
+
+#[test]
+fn ping_is_refused_as_reads_are_while_all_nodes_replay_except_at_the_sentinel_port() {
+    let settings = "strict_ports=on sentinel_port_offset=100 replica_port_offset=200 cluster_port_offset=300";
+    scenario(Layout { settings: settings.to_owned(), ..with_long_log() }, |cluster| {
+        fill(cluster);
+        let members = cluster.members(0);
+        members.iter().for_each(|machine| machine.kill());
+        members.iter().for_each(|machine| cluster.boot(machine));
+        time::sleep(LOAD_TIME / 4);
+        for machine in &members {
+            let call =
+                |offset, request| Client::connect_to(machine, RESP_PORT + offset).unwrap().call(request);
+            for offset in [0, 200] {
+                assert_eq!(call(offset, "GET k").error_code(), Some("LOADING"), "{machine}");
+                assert_eq!(call(offset, "PING").error_code(), Some("LOADING"), "{machine}");
+            }
+            assert!(call(300, "PING").invites_retry(), "{machine}");
+            assert_eq!(call(100, "PING").text(), "PONG");
+        }
+        for machine in &members {
+            within(SETTLE_TIME + LOAD_TIME, || machine.readiness());
+            assert_eq!(machine.connect().call("PING").text(), "PONG");
+        }
     });
 }
 
