@@ -55,6 +55,8 @@ pub struct Sender {
 /// The process has too many descriptors open.
 pub fn pipe() -> io::Result<(Sender, Receiver)> {
     let (receiver, sender) = sys::pipe()?;
+    #[cfg(feature = "hook")]
+    let [receiver, sender] = [receiver, sender].map(crate::engine::scheduler::simulated::files::adopt_owned);
     Ok((Sender::new(sender, false), Receiver::new(receiver, false)))
 }
 

@@ -37,6 +37,8 @@ impl EventFd {
     }
 
     fn from_fd(fd: OwnedFd) -> io::Result<Self> {
+        #[cfg(feature = "hook")]
+        let fd = crate::engine::scheduler::simulated::files::adopt_owned(fd);
         Ok(Self { fd: Arc::new(AsyncFd::new(fd)?) })
     }
 

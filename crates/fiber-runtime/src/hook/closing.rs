@@ -8,6 +8,8 @@ use libc::{c_int, c_uint};
 
 use crate::engine::reactor;
 #[cfg(not(target_feature = "crt-static"))]
+use crate::engine::scheduler::simulated::files;
+#[cfg(not(target_feature = "crt-static"))]
 use crate::hook::libc_symbol::LibcSymbol;
 use crate::hook::outcome::plain;
 use crate::hook::symbols::Symbol;
@@ -95,6 +97,7 @@ unsafe fn close_stream(close: &LibcSymbol, stream: *mut FILE) -> c_int {
         errno::set(before);
         if fd >= 0 {
             reactor::closing(fd);
+            files::closing(fd);
         }
     }
     let Some(close) = close.address() else { return libc::EOF };

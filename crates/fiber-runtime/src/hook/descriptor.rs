@@ -6,6 +6,7 @@ use std::ptr;
 use libc::{c_int, c_void, linger, socklen_t};
 
 use crate::engine::reactor::{self, blocking_mode};
+use crate::engine::scheduler::simulated::files;
 use crate::hook::lock;
 use crate::hook::outcome::{Errno, plain};
 use crate::hook::self_test::Probe;
@@ -38,6 +39,13 @@ pub(crate) unsafe extern "C" fn close(fd: c_int) -> c_int {
     if fd >= 0 {
         // In threads too: fibers may wait for what a thread closes.
         reactor::closing(fd as RawFd);
+    }
+    if files::closing(fd) {
+        // A simulation has closed it. The kernel has given the number to another file only if the
+        // process had no lower one left, and then this call is more likely for that file.
+        // SAFETY: the caller's promise.
+        unsafe { sys::close_raw(fd) };
+        return 0;
     }
     Probe::Close.arrived();
     let errno = Errno::save();
@@ -72,11 +80,17 @@ pub(crate) unsafe extern "C" fn dup3(old: c_int, new: c_int, flags: c_int) -> c_
         return simulated::refuse("dup2 or dup3 on a socket", "Use dup");
     }
     // As for `close`: fibers may wait for the file that goes away. It stays where the call fails.
+    let is_foreign = files::is_foreign(new);
     if new >= 0 && is_replaced(old, new, flags) {
         reactor::closing(new as RawFd);
+        files::closing(new);
     }
     // SAFETY: the caller's promise.
-    plain(unsafe { sys::dup3_raw(old, new, flags) }) as c_int
+    let outcome = unsafe { sys::dup3_raw(old, new, flags) };
+    if outcome >= 0 && !is_foreign {
+        files::adopt_in_place(new);
+    }
+    plain(outcome) as c_int
 }
 
 /// Whether `dup3` gets as far as closing `new`.
@@ -147,13 +161,23 @@ pub(crate) unsafe extern "C" fn fcntl(fd: c_int, command: c_int, argument: usize
             plain(outcome) as c_int
         }
         libc::F_GETOWN => owner(fd),
+        // SAFETY: the caller's promise; the descriptor is new.
+        libc::F_DUPFD | libc::F_DUPFD_CLOEXEC => unsafe {
+            files::adopt(plain(sys::fcntl_raw(fd, command, argument)) as c_int)
+        },
+        // SAFETY: the command reads flags and has no argument.
+        libc::F_GETFD => match unsafe { sys::fcntl_raw(fd, command, 0) } {
+            // A debug build of `std` asks before it closes a descriptor, and aborts at an error.
+            ..0 if files::is_revoked(fd) => libc::FD_CLOEXEC,
+            outcome => plain(outcome) as c_int,
+        },
         libc::F_SETLKW | libc::F_OFD_SETLKW if in_fiber(Probe::Other) => {
             let errno = Errno::save();
             // SAFETY: the caller's promise.
             errno.finish(unsafe { lock::set_and_wait(fd, command, argument) }, libc::ETIMEDOUT)
         }
         // SAFETY: the caller's promise.
-        _ => plain(unsafe { sys::fcntl_raw(fd, command, argument) }) as c_int,
+        _ => plain(unsafe { lock::fcntl_raw(fd, command, argument) }) as c_int,
     }
 }
 

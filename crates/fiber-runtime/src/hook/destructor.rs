@@ -1,5 +1,4 @@
-//! Destructors of thread-locals: those that a fiber has for itself are the fiber's. And `exit`,
-//! which calls those of its thread.
+//! Destructors of thread-locals: those that a fiber has for itself are the fiber's.
 //!
 //! Not where libc is linked statically: its own definition could not be reached behind ours.
 #![cfg_attr(target_feature = "crt-static", allow(dead_code, reason = "nothing is defined there"))]
@@ -7,6 +6,7 @@
 use libc::{c_int, c_void};
 
 use crate::engine::fiber::thread_locals;
+use crate::engine::scheduler::simulated::borrows;
 use crate::hook::initialiser;
 use crate::hook::libc_symbol::LibcSymbol;
 use crate::hook::symbols::Symbol;
@@ -14,10 +14,8 @@ use crate::sys::thread_end::{self, Destroy};
 
 /// The libc functions that this file defines.
 #[cfg(not(target_feature = "crt-static"))]
-pub(crate) const SYMBOLS: &[Symbol] = &[
-    Symbol::new("__cxa_thread_atexit_impl", __cxa_thread_atexit_impl as *const ()),
-    Symbol::new("exit", exit as *const ()),
-];
+pub(crate) const SYMBOLS: &[Symbol] =
+    &[Symbol::new("__cxa_thread_atexit_impl", __cxa_thread_atexit_impl as *const ())];
 
 /// The libc functions that this file defines.
 #[cfg(target_feature = "crt-static")]
@@ -35,6 +33,8 @@ unsafe extern "C" fn __cxa_thread_atexit_impl(destroy: Destroy, object: *mut u8,
     }
     initialiser::check(object.addr());
     thread_end::count_registration();
+    let (destroy, object) =
+        if cfg!(feature = "sim") { unless_borrowed(destroy, object) } else { (destroy, object) };
     match libc_register() {
         // SAFETY: the caller's promise.
         Some(register) => unsafe { register(destroy, object, dso) },
@@ -50,21 +50,30 @@ fn libc_register() -> Option<Register> {
     REGISTER.address().map(|address| unsafe { std::mem::transmute::<*const c_void, Register>(address) })
 }
 
-/// # Safety
-/// As for libc's `exit`.
-#[cfg(not(target_feature = "crt-static"))]
-#[unsafe(no_mangle)]
-unsafe extern "C" fn exit(status: c_int) -> ! {
-    static EXIT: LibcSymbol = LibcSymbol::new(c"exit");
+/// Returns a destructor and its object that call `destroy` with `object`, unless a fiber that a
+/// simulation has leaked borrows it by then.
+fn unless_borrowed(destroy: Destroy, object: *mut u8) -> (Destroy, *mut u8) {
+    /// # Safety
+    /// `pair` is from below, and the thread ends.
+    unsafe extern "C" fn destroy_pair(pair: *mut u8) {
+        // SAFETY: the caller's promise; libc calls a destructor once.
+        unsafe {
+            let (destroy, object) = pair.cast::<(Destroy, *mut u8)>().read();
+            libc::free(pair.cast());
+            if !borrows::is_kept(object.addr()) {
+                destroy(object);
+            }
+        }
+    }
 
-    thread_end::begin_exit();
-    match EXIT.address() {
-        // SAFETY: libc's function of that name has this type, and the caller's promise is its
-        // condition.
-        Some(address) => unsafe {
-            std::mem::transmute::<*const c_void, unsafe extern "C" fn(c_int) -> !>(address)(status)
-        },
-        // SAFETY: ends the process.
-        None => unsafe { libc::_exit(status) },
+    // SAFETY: the memory has room for the pair. It is libc's, because the global allocator may be
+    // the caller.
+    unsafe {
+        let pair = libc::malloc(size_of::<(Destroy, *mut u8)>()).cast::<(Destroy, *mut u8)>();
+        if pair.is_null() {
+            return (destroy, object);
+        }
+        pair.write((destroy, object));
+        (destroy_pair, pair.cast())
     }
 }

@@ -15,5 +15,5 @@ pub(crate) fn check(wanted: usize, room: usize) {
 fn overflow() -> ! {
     // By the kernel alone: what memory holds is not to be relied on any more.
     let _ = sys::write(2, b"*** buffer overflow detected ***: terminated\n");
-    std::process::abort()
+    sys::thread_end::abort()
 }

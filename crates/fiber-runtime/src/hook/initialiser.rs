@@ -17,12 +17,12 @@
 //! destructor is registered when the first initialiser ends. Until then only initialisers have the
 //! address of the thread-local. So if it is on the stack of a suspended fiber, that fiber is in an
 //! initialiser, too, and the program is warned before the harm is done. Once, because the search
-//! takes time.
+//! takes time. A simulation always searches, and stops the other fiber.
 
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::engine::fiber::header::{Header, Phase};
+use crate::engine::fiber::header::Header;
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::registers;
 use crate::hook::outcome::Errno;
@@ -31,15 +31,19 @@ use crate::trace;
 /// Fibers whose stacks are searched: a millisecond's work.
 const MOST_FIBERS: usize = 1_000;
 
-/// See [`registers::of_suspended`].
-const SAVED_BYTES: u64 = 24;
-
 static IS_REPORTED: AtomicBool = AtomicBool::new(false);
 
 /// The calling thread has made the thread-local at `address`, and registers its destructor.
 pub(super) fn check(address: usize) {
+    let is_simulated = Worker::with_current_fiber(|worker, fiber| {
+        let Some(sim) = worker.sim() else { return false };
+        let errno = Errno::save();
+        sim.stop_other_initialisers(worker, fiber, address);
+        let _: isize = errno.finish(Ok(0), 0);
+        true
+    });
     // Relaxed: a warning too many does no harm.
-    if IS_REPORTED.load(Ordering::Relaxed) {
+    if is_simulated == Some(true) || IS_REPORTED.load(Ordering::Relaxed) {
         return;
     }
     let Some(warning) = Worker::with_current_fiber(|worker, fiber| warning(worker, fiber, address)).flatten()
@@ -63,7 +67,7 @@ fn warning(worker: &Worker, fiber: &Header, address: usize) -> Option<String> {
     let mut left = MOST_FIBERS;
     worker.for_each_started(0, |neighbour| {
         left -= 1;
-        if is_on_stack(neighbour, address) {
+        if registers::is_on_stack(neighbour, address) {
             other = Some(neighbour.id);
         }
         other.is_none() && left > 0
@@ -76,17 +80,4 @@ fn warning(worker: &Worker, fiber: &Header, address: usize) -> Option<String> {
         worker.index(),
         worker.shared().config().name,
     ))
-}
-
-/// Whether `address` is on the stack of a fiber of the calling worker, which is suspended.
-fn is_on_stack(fiber: &Header, address: usize) -> bool {
-    if !matches!(fiber.phase.get(), Phase::Parked | Phase::Ready) {
-        return false;
-    }
-    // SAFETY: the fiber is suspended, and the caller is on its worker's thread.
-    let Some(registers) = (unsafe { registers::of_suspended(fiber) }) else { return false };
-    // Registers that the switch has saved are below the stack pointer.
-    let place = registers.sp - SAVED_BYTES..registers::frames_of(fiber).end;
-    // SAFETY: the part of its stack that is in use.
-    unsafe { registers::any_word(place, |word| word == address as u64) }
 }

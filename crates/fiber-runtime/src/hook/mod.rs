@@ -136,6 +136,8 @@ mod condition;
 mod descriptor;
 #[cfg(feature = "hook")]
 mod destructor;
+#[cfg(all(feature = "hook", not(target_feature = "crt-static")))]
+mod exit;
 #[cfg(feature = "hook")]
 mod fortify;
 #[cfg(feature = "hook")]
@@ -148,6 +150,8 @@ mod libc_symbol;
 mod lock;
 #[cfg(all(feature = "hook", not(target_feature = "crt-static")))]
 mod name;
+#[cfg(all(feature = "hook", feature = "sim", not(target_feature = "crt-static")))]
+mod opening;
 #[cfg(feature = "hook")]
 mod outcome;
 #[cfg(feature = "hook")]
@@ -186,7 +190,7 @@ pub fn enabled() -> bool {
 }
 
 /// The names of the symbols that are defined, in the order of the table in [`guide`]. None without
-/// the feature `hook`. The symbols of the feature `sim-std` are not listed.
+/// the feature `hook`. The symbols that only simulations need are not listed.
 pub fn symbols() -> impl Iterator<Item = &'static str> {
     #[cfg(feature = "hook")]
     return symbols::TABLE.iter().copied().flatten().map(|symbol| symbol.name);
@@ -201,6 +205,8 @@ pub(crate) fn link() {
     for symbol in symbols::TABLE.iter().copied().flatten() {
         std::hint::black_box(symbol.address);
     }
+    #[cfg(all(feature = "hook", feature = "sim", not(target_feature = "crt-static")))]
+    std::hint::black_box((exit::SIMULATED, opening::SYMBOLS));
     #[cfg(feature = "sim-std")]
     simulated::link();
 }

@@ -45,6 +45,8 @@ pub(super) static TABLE: &[&[Symbol]] = &[
     #[cfg(not(target_feature = "crt-static"))]
     super::name::symbols::SYMBOLS,
     super::destructor::SYMBOLS,
+    #[cfg(not(target_feature = "crt-static"))]
+    super::exit::SYMBOLS,
     super::transfer::symbols::SYMBOLS,
 ];
 

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::engine::fiber::{Fiber, foreign};
+use crate::engine::host::{DEFAULT_HOST, HostId};
 use crate::engine::scheduler::simulated::{SimState, leak};
 use crate::engine::scheduler::worker::Worker;
 
@@ -13,14 +14,37 @@ const CLEARING_TIME: Duration = Duration::from_secs(60);
 
 /// Ends every fiber that is left. `borrower` is the first fiber, if it may borrow from the caller
 /// of the run. If that fiber cannot end, the process aborts with the `failure` of the run.
-pub(super) fn finish(worker: &Worker, borrower: Option<&Fiber>, failure: Option<&str>) {
+///
+/// Then closes the descriptors of the run, except those that its caller may own. `may_return_files`
+/// says whether the result of the run may own any.
+pub(super) fn finish(
+    worker: &Worker,
+    borrower: Option<&Fiber>,
+    failure: Option<&str>,
+    may_return_files: bool,
+) {
     let sim = worker.sim().expect("the worker was made for a simulation");
+    let unfinished: Vec<u64> = worker.started_fibers().iter().map(Fiber::id).collect();
+    end_fibers(worker, sim, borrower, failure);
+    let leaked = sim.leaked.take();
+    let is_kept = |host: HostId, opener: u64| {
+        let has_finished = !unfinished.contains(&opener) && !leaked.contains(&opener);
+        // A leaked fiber may own a descriptor that another fiber has opened.
+        has_finished && (may_return_files || host == DEFAULT_HOST && leaked.is_empty())
+    };
+    #[cfg(feature = "hook")]
+    sim.close_files_of_run(is_kept);
+    #[cfg(not(feature = "hook"))]
+    let _ = is_kept;
+}
+
+fn end_fibers(worker: &Worker, sim: &SimState, borrower: Option<&Fiber>, failure: Option<&str>) {
     let report =
         || format!("the simulation failed with MOON_SEED={}: {}", sim.seed, failure.unwrap_or_default());
     sim.begin_clearing(worker);
     if let Some(first) = borrower.filter(|first| !has_ended(first)) {
         if worker.started_fibers().iter().any(is_lost) {
-            // These fibers go on, and one of them might exit the process.
+            // These fibers go on, and one of them might abort the process.
             leak::print(format_args!("{}", report()));
         }
         await_first_fiber(worker, sim, first);

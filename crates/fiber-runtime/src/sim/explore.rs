@@ -38,6 +38,9 @@ const PROGRESS: Duration = Duration::from_secs(10);
 /// # }
 /// ```
 ///
+/// A fiber that waits while it uses a thread-local can cause undefined behaviour: see
+/// [`Sim::run`].
+///
 /// # Panics
 /// With a [`Failure`] as text, when a seed fails; see there. When a number in the environment is
 /// none.
@@ -119,7 +122,8 @@ impl Explorer {
     /// fiber whose handle was dropped panics.
     ///
     /// `body` runs as a simulation's first fiber. What it captures is the same in every run; state
-    /// that runs change belongs inside.
+    /// that runs change belongs inside. A fiber that waits while it uses a thread-local can cause
+    /// undefined behaviour: see [`Sim::run`].
     ///
     /// # Errors
     /// The first seed that fails.
@@ -170,7 +174,8 @@ impl Explorer {
     }
 
     /// As [`run`](Explorer::run), for tests: the environment may choose the seeds, as for
-    /// [`explore`], and a failure is a panic.
+    /// [`explore`], and a failure is a panic. The condition on thread-locals of [`Sim::run`]
+    /// applies.
     ///
     /// # Panics
     /// As [`explore`].

@@ -12,7 +12,8 @@ use crate::engine::scheduler::worker::Worker;
 ///
 /// [`cancel`](Group::cancel) is a crash: each fiber ends by unwinding from the suspension it is in
 /// and executes nothing after it but destructors. A simulated fiber that waits in `std` or libc
-/// cannot unwind, and is leaked.
+/// cannot unwind, and is leaked. Its files stay open until its [`Host`](super::Host) or the run
+/// ends.
 #[derive(Clone)]
 pub struct Group {
     pub(super) core: Arc<GroupCore>,

@@ -3,23 +3,15 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use super::Group;
 use crate::engine::fiber::group::{self, GroupCore};
-use crate::engine::fiber::header::Phase;
-use crate::engine::fiber::{self, Fiber, JoinHandle, park, shielded};
+use crate::engine::fiber::{self, JoinHandle, park, shielded};
 use crate::engine::host::{DEFAULT_HOST, HostId, MILLION};
 use crate::engine::network::{self, Network};
 use crate::engine::scheduler::simulated::{RunId, SimState};
 use crate::engine::scheduler::worker::Worker;
-use crate::time;
-
-/// The first pause while a crash waits for destructors that sleep. Each further one is twice as
-/// long.
-const FIRST_PAUSE: Duration = Duration::from_micros(10);
-/// A crash panics when the next pause would be longer than this.
-const LONGEST_PAUSE: Duration = Duration::from_secs(600);
 
 /// A machine in a simulation. A fiber runs on the host of the fiber that spawned it, and a socket
 /// belongs to the host that opened it. Clones refer to the same machine.
@@ -119,12 +111,17 @@ impl Host {
     /// Kills the process, as `SIGKILL` does. Peers receive what was written, and then the end of
     /// the stream, or a reset if input was unread.
     ///
-    /// The fibers unwind, and have ended when this returns. Their destructors and
-    /// [`shielded`] sections run, but cannot use the network. A caller on this host
-    /// does not return, but unwinds. Panics of these fibers do not fail the run.
+    /// The descriptors that the host has opened are closed, and its locks on files are released.
+    /// A `File` that outlives the host fails with `EBADF`, and may be dropped.
     ///
-    /// A fiber that waits in `std` or libc cannot unwind. It never runs again, and what it owns is
+    /// Then the fibers unwind, and have ended when this returns. Their destructors and
+    /// [`shielded`] sections run, but cannot use the network or those descriptors. A caller on this
+    /// host does not return, but unwinds. Panics of these fibers do not fail the run.
+    ///
+    /// A fiber that waits in `std` or libc cannot unwind. It never runs again, and its memory is
     /// leaked. So is a fiber whose destructor or shielded section sleeps there.
+    ///
+    /// `std::process::exit` and `std::process::abort` on a host kill that host in the same way.
     ///
     /// # Panics
     /// If a fiber has not ended after more than ten minutes of virtual time.
@@ -132,7 +129,8 @@ impl Host {
         self.end_process(Network::kill);
     }
 
-    /// Sets what [`time::date`] returns on this host now. The monotonic clock does not change.
+    /// Sets what [`time::date`](crate::time::date) returns on this host now. The monotonic clock
+    /// does not change.
     pub fn set_date(&self, date: SystemTime) {
         self.with_sim(|_, sim| {
             let mut host = sim.host(self.id);
@@ -140,8 +138,9 @@ impl Host {
         });
     }
 
-    /// Makes the host's clocks run fast, or slow if negative: [`time::date`], [`time::now`] and all
-    /// timers. From then on, instants of this host cannot be compared with those of others.
+    /// Makes the host's clocks run fast, or slow if negative: [`time::date`](crate::time::date),
+    /// [`time::now`](crate::time::now) and all timers. From then on, instants of this host cannot
+    /// be compared with those of others.
     ///
     /// # Panics
     /// If the clocks would stand still or run backwards.
@@ -169,6 +168,9 @@ impl Host {
                 return own;
             }
             if sim.host(self.id).process.is_cancelled() {
+                // Its destructors may have opened files while no caller waited for their end.
+                #[cfg(feature = "hook")]
+                sim.close_files(self.id);
                 sim.host(self.id).process = Arc::new(GroupCore::process(self.name.to_string(), self.id));
                 sim.with_network(|network| network.boot(self.id));
             }
@@ -178,18 +180,10 @@ impl Host {
 
     fn end_process(&self, disconnect: fn(&mut Network, HostId)) {
         self.with_sim(|worker, sim| {
-            sim.with_network(|network| disconnect(network, self.id));
-            sim.thaw(worker, self.id);
-            let process = Arc::clone(&sim.host(self.id).process);
-            for fiber in process.cancel() {
-                // A fiber whose timer has fired would go on until its next wait.
-                fiber.header().timed_out.set(false);
-                fiber.cancel();
-            }
-            sim.leak_foreign_waiters(&process);
+            let process = sim.end_process(worker, self.id, disconnect);
             // A caller in the process cannot wait for the others: they may wait for the caller.
             if !process.ids().contains(&fiber::current().id()) {
-                shielded(|| wait_for_end(sim, &process));
+                shielded(|| sim.wait_for_end(worker, &process));
             }
         });
         group::unwind_if_process_ended();
@@ -199,31 +193,5 @@ impl Host {
 impl fmt::Debug for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Host").field("name", &self.name).field("ip", &self.ip()).finish()
-    }
-}
-
-/// Runs the fibers of a cancelled process before all others. Time passes only if they all wait.
-fn wait_for_end(sim: &SimState, process: &GroupCore) {
-    let mut pause = FIRST_PAUSE;
-    while process.len() > 0 {
-        let before = process.ids();
-        sim.run_first(before.iter().copied());
-        park::yield_uncancelled();
-        if process.ids() == before && !sim.leak_if_stuck(process) {
-            if pause > LONGEST_PAUSE && process.has_leaked() {
-                // They may poll for the work of a leaked fiber.
-                let is_parked = |fiber: &Fiber| fiber.header().phase.get() == Phase::Parked;
-                process.fibers().into_iter().filter(is_parked).for_each(|fiber| sim.leak_soon(fiber));
-                continue;
-            }
-            assert!(
-                pause <= LONGEST_PAUSE,
-                "fibers of host {} do not end: {:?}",
-                process.name,
-                process.waits()
-            );
-            time::sleep(pause);
-            pause *= 2;
-        }
     }
 }

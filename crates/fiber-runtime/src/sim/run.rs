@@ -13,12 +13,22 @@ use crate::engine::scheduler::port::Port;
 use crate::engine::scheduler::shared::Shared;
 use crate::engine::scheduler::simulated::journal::Journal;
 use crate::engine::scheduler::simulated::limits::Limits;
+use crate::engine::scheduler::simulated::running::Running;
 use crate::engine::scheduler::simulated::{SimState, StdLevel};
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::{self, overflow};
 use crate::spawning::CancelToken;
 
 /// One simulation, reproducible from its seed. See the [module's documentation](super).
+///
+/// # Descriptors
+/// Files and pipes are real. With the feature `hook`, each one belongs to the host that has opened
+/// it, and is closed when that host or the run ends. A `File` that is left then fails with `EBADF`.
+///
+/// A descriptor outlives its run only if the fiber that has opened it has finished, and the closure
+/// of the run returns a value with a destructor. Outside a `Host`, a run that has leaked no fiber
+/// needs no such value. A descriptor belongs to no host if it is opened before the run, inside
+/// [`hook::disabled`](crate::hook::disabled), or by the initialiser of a `Once` or a thread-local.
 #[derive(Debug)]
 pub struct Sim {
     seed: u64,
@@ -111,18 +121,46 @@ impl Sim {
     /// end by unwinding. Those that do not end, such as one that waits for a `std::sync::Condvar`,
     /// are leaked: see "Simulations" in [`soundness`](crate::soundness).
     ///
-    /// The [condition on thread-locals](crate::Builder::start) holds for simulated fibers, too. A
-    /// program that `start` would refuse gets a warning on standard error, once.
+    /// The end of the run closes the descriptors that its fibers have opened, except those that the
+    /// caller [may own](Sim#descriptors). A program that [`start`](crate::Builder::start) would
+    /// refuse gets a warning on standard error, once.
+    ///
+    /// # Thread-locals
+    /// This function is safe to call, but **it cannot prevent undefined behaviour if a fiber waits
+    /// in the middle of using a thread-local**, because all fibers share those of the calling
+    /// thread. A wait is any sleep, I/O, channel, join or contended lock. Put such code into
+    /// [`no_yield`](crate::no_yield), or use [`fiber_local!`](crate::fiber_local).
+    ///
+    /// With the feature `hook`, a simulation notices these cases before any memory is freed:
+    /// - Two fibers are in the initialiser of one value with a destructor. The run fails.
+    /// - A fiber is leaked inside `LocalKey::with`. That value is never dropped.
+    /// - A fiber that has started a real thread is leaked. No thread-local of the calling thread is
+    ///   ever dropped. If the fiber is inside `thread::scope` inside `LocalKey::with`, the run
+    ///   fails.
+    ///
+    /// It does **not** notice these, which may read freed or overwritten memory:
+    /// - Two fibers are in the initialiser of a value without a destructor, or in copies of one
+    ///   initialiser that the compiler has made for different crates.
+    /// - A thread-local points to a fiber's stack during a wait, as with `scoped-tls`, or unsafe
+    ///   code relies on other state of its thread, as in `pyo3`, `wasmtime` and LMDB.
+    /// - A leaked fiber has lent the thread-local's own bytes to a real thread in another way, such
+    ///   as through a pool of threads or another fiber, and the calling thread ends.
+    /// - A fiber is leaked inside `LocalKey::with` in an optimised or stripped program, where that
+    ///   function has no frame or no name, or with less than 12 KiB of stack left.
     ///
     /// # Panics
     /// With the panic of `body`; with that of a fiber whose `JoinHandle` was dropped, because no
     /// other code would see it; when nothing can ever happen again (a deadlock) or a limit is
     /// reached, with a list of the fibers and what they wait for; after a call that cannot be
-    /// simulated; when called in a fiber.
+    /// simulated; after `exit` outside a [`Host`](super::Host); after a use of a thread-local as
+    /// above; when called in a fiber.
     ///
     /// # Aborts
     /// If the run fails, `body` captures variables, and its fiber can neither return nor unwind. A
     /// panic would end borrows that are still in use. The failure and the seed are printed first.
+    ///
+    /// Also at the end of the calling thread, unless it is the main thread, if the run has failed
+    /// because a thread-local was lent to a real thread.
     pub fn run<F, T>(&self, body: F) -> T
     where
         F: FnOnce() -> T,
@@ -138,6 +176,7 @@ impl Sim {
         may_borrow: bool,
         body: impl FnOnce() -> T,
     ) -> T {
+        let _running = Running::begin();
         overflow::install();
         crate::panic_hook::install();
         let config = Config { stack_class: self.stack_class, hooks: self.hooks, ..Config::for_simulation() };
@@ -176,7 +215,9 @@ impl Sim {
         self.steps.set(sim.steps());
         *journal = sim.journal.take();
         let has_refused_descriptor = sim.has_refused_descriptor.get();
-        clearing::finish(&worker, may_borrow.then_some(main.fiber()), failure.as_deref());
+        let borrower = may_borrow.then_some(main.fiber());
+        clearing::finish(&worker, borrower, failure.as_deref(), std::mem::needs_drop::<T>());
+        let failure = failure.or(sim.loan.take());
         #[cfg(feature = "sim-std")]
         crate::hook::simulated::end_run();
         drop(entered);

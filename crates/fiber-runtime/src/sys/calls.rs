@@ -87,6 +87,60 @@ pub(crate) fn timerfd_arm(fd: RawFd, nanos: u64) -> io::Result<()> {
     check(result).map(drop)
 }
 
+/// Opens an existing file, close-on-exec. The caller owns the descriptor.
+#[cfg(feature = "hook")]
+pub(crate) fn open(path: &CStr, flags: i32) -> io::Result<RawFd> {
+    let flags = (flags | libc::O_CLOEXEC) as usize;
+    // SAFETY: the path ends in a zero byte, and lives through the call.
+    let fd = unsafe {
+        syscall6(libc::SYS_openat, libc::AT_FDCWD as usize, path.as_ptr() as usize, flags, 0, 0, 0)
+    };
+    check(fd).map(|fd| fd as RawFd)
+}
+
+/// Returns what `fstat` says about a file.
+#[cfg(feature = "hook")]
+pub(crate) fn file_status(fd: RawFd) -> io::Result<libc::stat> {
+    // SAFETY: a `stat` of zeros is valid. On these machines, that of libc is that of the kernel.
+    unsafe {
+        let mut status: libc::stat = std::mem::zeroed();
+        check(syscall6(libc::SYS_fstat, fd as usize, &raw mut status as usize, 0, 0, 0, 0)).map(|_| status)
+    }
+}
+
+/// Returns the offset of an open file, in bytes.
+#[cfg(feature = "hook")]
+pub(crate) fn position(fd: RawFd) -> io::Result<i64> {
+    // SAFETY: plain numbers.
+    check(unsafe { syscall6(libc::SYS_lseek, fd as usize, 0, libc::SEEK_CUR as usize, 0, 0, 0) })
+        .map(|at| at as i64)
+}
+
+/// Calls `flock`. Returns 0 or `-errno`.
+#[cfg(feature = "hook")]
+pub(crate) fn flock_raw(fd: RawFd, operation: i32) -> isize {
+    // SAFETY: plain numbers.
+    unsafe { syscall6(libc::SYS_flock, fd as usize, operation as usize, 0, 0, 0, 0) }
+}
+
+/// Returns the soft limit of the process on its descriptors.
+#[cfg(feature = "hook")]
+pub(crate) fn descriptor_limit() -> io::Result<u64> {
+    let mut limits = [0_u64; 2];
+    let resource = libc::RLIMIT_NOFILE as usize;
+    // SAFETY: the kernel writes the soft and the hard limit, for which there is room.
+    check(unsafe { syscall6(libc::SYS_prlimit64, 0, resource, 0, &raw mut limits as usize, 0, 0) })?;
+    Ok(limits[0])
+}
+
+/// Ends the process, without its handlers and destructors.
+pub(crate) fn exit_at_once(status: i32) -> ! {
+    loop {
+        // SAFETY: a plain number.
+        unsafe { syscall6(libc::SYS_exit_group, status as usize, 0, 0, 0, 0, 0) };
+    }
+}
+
 /// A descriptor of the child process `pid`, close-on-exec and readable once the child has ended.
 pub(crate) fn pidfd(pid: u32) -> io::Result<OwnedFd> {
     // SAFETY: plain numbers; the descriptor returned is new and has no other owner.

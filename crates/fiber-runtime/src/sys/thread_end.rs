@@ -64,6 +64,13 @@ pub(crate) fn begin_exit() {
     EXITS.set(true);
 }
 
+/// Aborts the process, also in a simulated host.
+#[cfg(feature = "hook")]
+pub(crate) fn abort() -> ! {
+    begin_exit();
+    std::process::abort()
+}
+
 /// Whether the calling thread is the process's first, with whose end the process ends.
 pub(crate) fn is_main_thread() -> bool {
     u32::try_from(super::thread_id()) == Ok(std::process::id())

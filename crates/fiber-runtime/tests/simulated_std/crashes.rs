@@ -4,7 +4,6 @@ use fiber_runtime::sim::Group;
 use fiber_runtime::{park, scope};
 
 use super::*;
-use crate::common::child::alone;
 
 const WAITS_FOR_EVER: &[fn()] = &[
     wait_for_a_channel,

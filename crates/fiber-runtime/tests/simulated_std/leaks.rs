@@ -1,21 +1,6 @@
 //! The borrows and the locks of fibers that cannot unwind.
 
-use std::os::unix::process::ExitStatusExt;
-
 use super::*;
-use crate::common::child::{child, is_child};
-
-/// Asserts that `body` aborts its process with a message that has all `parts`.
-#[track_caller]
-fn assert_aborts(parts: &[&str], body: fn()) {
-    if is_child() {
-        return body();
-    }
-    let output = child().output().unwrap();
-    let message = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.signal(), Some(libc::SIGABRT), "{message}");
-    assert!(parts.iter().all(|part| message.contains(part)), "{message}");
-}
 
 #[test]
 fn a_failed_run_waits_for_a_real_thread_that_borrows_from_its_caller() {

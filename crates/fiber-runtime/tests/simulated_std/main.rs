@@ -8,16 +8,21 @@
 mod common;
 
 mod crashes;
+mod exits;
+mod file_locks;
+mod files;
 mod leaks;
 mod limits;
 #[cfg(feature = "sim-std")]
 mod sockets;
 #[cfg(feature = "sim-std")]
 mod system;
+mod thread_locals;
 #[cfg(feature = "sim-std")]
 mod threads;
 mod waits;
 
+use std::os::unix::process::ExitStatusExt;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Condvar, Mutex, mpsc};
 use std::thread;
@@ -25,6 +30,8 @@ use std::time::Duration;
 
 use fiber_runtime::sim::{Explorer, Host, Sim};
 use fiber_runtime::{spawn, time};
+
+use crate::common::child::{alone, child, is_child};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -40,6 +47,28 @@ fn assert_fails(sim: Sim, parts: &[&str], body: impl FnOnce()) {
     let panic = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| sim.run(body))).unwrap_err();
     let message = panic.downcast::<String>().unwrap();
     assert!(parts.iter().all(|part| message.contains(part)), "{message}");
+}
+
+/// Asserts that `body` aborts its process with a message that has all `parts`.
+#[track_caller]
+fn assert_aborts(parts: &[&str], body: fn()) {
+    if is_child() {
+        return body();
+    }
+    let output = child().output().unwrap();
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.signal(), Some(libc::SIGABRT), "{message}");
+    assert!(parts.iter().all(|part| message.contains(part)), "{message}");
+}
+
+/// Runs `start` on `host`, whose fiber then waits in `std` with the result. Returns when it waits.
+fn hold<T>(host: &Host, start: impl FnOnce() -> T + Send + 'static) {
+    host.spawn(move || {
+        let _held = start();
+        wait_for_a_channel();
+    })
+    .detach();
+    time::sleep(SECOND);
 }
 
 fn wait_for_a_channel() {

@@ -169,6 +169,11 @@ impl Flags {
         self.0.fetch_or(PRIVATE, Ordering::Relaxed);
     }
 
+    #[cfg(feature = "hook")]
+    pub(crate) fn is_private(&self) -> bool {
+        self.0.load(Ordering::Relaxed) & PRIVATE != 0
+    }
+
     /// The fiber itself. False: it was raised before.
     fn raise_shield(&self) -> bool {
         self.0.fetch_or(SHIELDED, Ordering::Relaxed) & SHIELDED == 0

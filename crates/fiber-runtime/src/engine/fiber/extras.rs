@@ -5,11 +5,13 @@
 //! reads a bit of [`Flags`](super::cancel::Flags) to see whether it must look here.
 
 use std::cell::{Cell, OnceCell};
+use std::ptr::NonNull;
 
 use super::deadline::Limits;
 use super::foreign::Waits;
 use super::header::Header;
 use super::local::Locals;
+use super::park::Visitor;
 use super::priority::Priority;
 use super::spans::Spans;
 #[cfg(feature = "hook")]
@@ -41,6 +43,11 @@ pub(crate) struct Extras {
     arrival: Cell<Option<Arrival>>,
     /// Made by the first libc call that may wait in a simulation.
     pub(super) foreign: OnceCell<Box<Waits>>,
+    /// Set while a simulation resumes the fiber only for this call.
+    pub(crate) visitor: Cell<Option<NonNull<Visitor<'static>>>>,
+    /// Whether a simulated fiber has started a real thread.
+    #[cfg(feature = "hook")]
+    pub(crate) has_started_thread: Cell<bool>,
 }
 
 impl Extras {

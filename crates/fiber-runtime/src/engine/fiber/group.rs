@@ -13,7 +13,7 @@ use crate::spin::Spin;
 /// A group's fibers, which end together.
 pub(crate) struct GroupCore {
     pub(crate) name: String,
-    host: HostId,
+    pub(crate) host: HostId,
     /// The process of the host on which the group was made. Its fibers are in that group, too.
     parent: Option<Arc<GroupCore>>,
     cancelled: AtomicBool,

@@ -39,9 +39,25 @@ fn switch_with_extras(fiber: &Header, reason: Suspend) {
         extras.leave();
     }
     switch(fiber, reason);
-    if let Some(extras) = fiber.extras.get() {
-        extras.enter();
+    enter_extras(fiber);
+}
+
+/// A function that a simulation calls on the stack of a suspended fiber.
+pub(crate) struct Visitor<'a>(pub(crate) &'a mut dyn FnMut());
+
+/// Restores what the fiber has left behind at a switch. If the fiber was resumed for a visitor, it
+/// first calls that and suspends again.
+#[inline(always)]
+fn enter_extras(fiber: &Header) {
+    let Some(extras) = fiber.extras.get() else { return };
+    while let Some(mut visitor) = extras.visitor.take() {
+        // SAFETY: the visitor lives until this fiber suspends. The yielder is valid as in `switch`.
+        unsafe {
+            (visitor.as_mut().0)();
+            (*fiber.yielder.get()).suspend(Suspend::Park);
+        }
     }
+    extras.enter();
 }
 
 /// Suspends the calling fiber so that no signal wakes it.
@@ -242,9 +258,7 @@ fn yield_in(
     } else {
         switch(fiber, Suspend::Yield);
     }
-    if let Some(extras) = fiber.extras.get() {
-        extras.enter();
-    }
+    enter_extras(fiber);
 }
 
 /// As [`yield_now`], in a destructor: neither cancellation nor a deadline cuts it short.

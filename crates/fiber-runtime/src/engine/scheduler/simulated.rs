@@ -1,12 +1,20 @@
 //! The state of a simulated worker: its virtual clock, its random choices, its hosts and their
 //! network.
 
+#[cfg(feature = "hook")]
+pub(crate) mod borrows;
 #[cfg(feature = "sim-std")]
 mod entropy;
+#[cfg(feature = "hook")]
+pub(crate) mod files;
 pub(crate) mod journal;
 pub(crate) mod leak;
 pub(crate) mod limits;
 mod outside;
+mod process;
+pub(crate) mod running;
+#[cfg(feature = "hook")]
+mod visit;
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
@@ -88,6 +96,13 @@ pub(crate) struct SimState {
     watchdog: Watchdog,
     /// Fibers that are leaked before the next step.
     to_leak: RefCell<VecDeque<Fiber>>,
+    /// The numbers of the fibers that were leaked.
+    pub(crate) leaked: RefCell<Vec<u64>>,
+    /// Why the run fails at its end: a leaked fiber has lent a thread-local to a real thread.
+    pub(crate) loan: RefCell<Option<String>>,
+    /// The fibers that wait for a lock on a file.
+    #[cfg(feature = "hook")]
+    lock_waiters: RefCell<Vec<(files::FileId, Fiber)>>,
     /// The slot of the fiber that has run last, in the worker's table.
     last_slot: Cell<Option<u32>>,
     pub(crate) std_level: StdLevel,
@@ -123,6 +138,10 @@ impl SimState {
             has_leaked_first_fiber: Cell::new(false),
             watchdog: Watchdog::new(limits),
             to_leak: RefCell::default(),
+            leaked: RefCell::default(),
+            loan: RefCell::new(None),
+            #[cfg(feature = "hook")]
+            lock_waiters: RefCell::default(),
             last_slot: Cell::new(None),
             std_level,
             journal: RefCell::new(None),
@@ -260,7 +279,7 @@ impl SimState {
                 // It was leaked while it was ready.
                 Phase::Done => continue,
                 #[cfg(feature = "hook")]
-                Phase::Unstarted if self.std_level >= StdLevel::Waits => header.flags.set_private(),
+                Phase::Unstarted => header.flags.set_private(),
                 _ => {}
             }
             match &mut self.hosts.borrow_mut()[header.host()].frozen {

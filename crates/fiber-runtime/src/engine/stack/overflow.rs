@@ -89,7 +89,31 @@ impl AlternateStack {
         };
         // SAFETY: the stack is mapped, is this thread's alone, and stays mapped for ever.
         unsafe { libc::sigaltstack(&stack, std::ptr::null_mut()) };
+        REPLACEMENT.set(Some([before, stack]));
         AlternateStack { installed: Some((low, before)) }
+    }
+}
+
+thread_local! {
+    /// The stack that an [`AlternateStack`] has replaced, and its own.
+    static REPLACEMENT: std::cell::Cell<Option<[libc::stack_t; 2]>> = const { std::cell::Cell::new(None) };
+}
+
+/// Repairs the stacks of a thread that goes on after `std::process::exit`. That function disables
+/// the caller's stack for signals, and unmaps the one that `std` has given to the main thread.
+#[cfg(all(feature = "hook", not(target_feature = "crt-static")))]
+pub(crate) fn restore_alternate_stack() {
+    let Some([before, own]) = REPLACEMENT.get() else { return };
+    if alternate_stack().ss_flags & libc::SS_DISABLE == 0 {
+        return;
+    }
+    let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED_NOREPLACE;
+    // SAFETY: the call replaces no mapping. Our own stack is as in `for_this_thread`.
+    unsafe {
+        if before.ss_flags & libc::SS_DISABLE == 0 {
+            libc::mmap(before.ss_sp, before.ss_size, libc::PROT_READ | libc::PROT_WRITE, flags, -1, 0);
+        }
+        libc::sigaltstack(&own, std::ptr::null_mut());
     }
 }
 
@@ -107,6 +131,7 @@ impl Drop for AlternateStack {
             // SAFETY: this thread runs on another stack. The one before was in use when ours was
             // installed; its owner (std, or none) has it as long as the thread lives.
             unsafe { libc::sigaltstack(&before, std::ptr::null_mut()) };
+            REPLACEMENT.set(None);
             FREE.lock(|free| free.push(low));
         }
     }

@@ -95,6 +95,25 @@ pub(crate) unsafe fn of_interrupted(_context: *const libc::c_void) -> Option<Reg
     None
 }
 
+/// Whether `address` is on the stack of a fiber of the calling worker, which is suspended.
+#[cfg(feature = "hook")]
+pub(crate) fn is_on_stack(fiber: &Header, address: usize) -> bool {
+    use crate::engine::fiber::header::Phase;
+
+    /// See [`of_suspended`].
+    const SAVED_BYTES: u64 = 24;
+
+    if !matches!(fiber.phase.get(), Phase::Parked | Phase::Ready) {
+        return false;
+    }
+    // SAFETY: the fiber is suspended, and the caller is on its worker's thread.
+    let Some(registers) = (unsafe { of_suspended(fiber) }) else { return false };
+    // Registers that the switch has saved are below the stack pointer.
+    let place = registers.sp - SAVED_BYTES..frames_of(fiber).end;
+    // SAFETY: the part of its stack that is in use.
+    unsafe { any_word(place, |word| word == address as u64) }
+}
+
 /// Whether `wanted` is true for a word in `place`, a part of a stack.
 ///
 /// # Safety

@@ -46,7 +46,7 @@ fn report(word: usize) {
     // If the stream is full, the owner of its lock may be waiting for the reader.
     if stream_of(word).is_some_and(|fd| block::is_ready(fd, libc::POLLOUT) == Ok(true)) {
         leak::print(format_args!("standard output or standard error stays locked: aborting\n{note}"));
-        std::process::abort();
+        crate::sys::thread_end::abort();
     }
     // Relaxed: the flag orders nothing else.
     if !HAS_WARNED.swap(true, Ordering::Relaxed) {

@@ -17,7 +17,7 @@ use super::slices::{Futex, after};
 use crate::engine::fiber::foreign::{self, Kind, Queue};
 use crate::engine::fiber::no_yield;
 use crate::engine::fiber::plain_calls::{disabled, is_cooperative};
-use crate::engine::fiber::thread_locals::{self, Parking};
+use crate::engine::fiber::thread_locals::{Function, Parking};
 use crate::engine::reactor::block;
 use crate::engine::scheduler::simulated::{SimState, StdLevel};
 use crate::engine::stack::frames;
@@ -44,7 +44,7 @@ pub(super) fn parks_threads(sim: &SimState) -> bool {
     match sim.std_level {
         StdLevel::Locks => false,
         // The threads of a scope are real, and virtual time must not pass while they work.
-        StdLevel::Waits => super::may_park() && !frames::is_inside(thread_locals::thread_scope_functions()),
+        StdLevel::Waits => super::may_park() && !frames::is_inside(Function::ThreadScope.addresses()),
         StdLevel::System | StdLevel::Threads => true,
     }
 }
@@ -79,7 +79,7 @@ pub(super) unsafe fn wait(futex: &Futex) -> isize {
 
 fn is_in_simulated_scope() -> bool {
     SimState::with_current(|_, sim| sim.std_level) == Some(StdLevel::Threads)
-        && frames::is_inside(thread_locals::thread_scope_functions())
+        && frames::is_inside(Function::ThreadScope.addresses())
 }
 
 /// Whether other fibers may run during the wait. Reports a wait that blocks them unexpectedly.

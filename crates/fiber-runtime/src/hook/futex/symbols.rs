@@ -3,14 +3,15 @@
 
 use libc::{c_int, c_long, c_uint, socklen_t};
 
+use crate::engine::scheduler::simulated::files;
 use crate::hook::closing;
 use crate::hook::descriptor;
 use crate::hook::futex;
+use crate::hook::lock;
 use crate::hook::outcome::plain;
 #[cfg(feature = "sim-std")]
 use crate::hook::simulated;
 use crate::hook::symbols::Symbol;
-use crate::sys;
 
 /// The libc functions that this file defines.
 pub(crate) const SYMBOLS: &[Symbol] = &[Symbol::new("syscall", syscall as *const ())];
@@ -59,7 +60,10 @@ unsafe extern "C" fn syscall(
                 let value = std::ptr::with_exposed_provenance(d);
                 descriptor::setsockopt(a as c_int, b as c_int, c as c_int, value, e as socklen_t)
             }
-            _ => return plain(sys::syscall6(number, a, b, c, d, e, f)) as c_long,
+            #[cfg(not(target_feature = "crt-static"))]
+            libc::SYS_exit_group => crate::hook::exit::_exit(a as c_int),
+            libc::SYS_flock => plain(lock::flock_raw(a as c_int, b as c_int)) as c_int,
+            _ => return plain(files::system_call(number, [a, b, c, d, e, f])) as c_long,
         }
     };
     outcome.into()

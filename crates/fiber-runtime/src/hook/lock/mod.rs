@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use libc::{c_int, off_t};
 
+use crate::engine::scheduler::simulated::files::locks;
 use crate::hook::backoff;
 use crate::hook::lock::deadlock::is_deadlock;
 use crate::net::op::{self, Stop};
@@ -21,18 +22,22 @@ use crate::{sys, time};
 /// How often a fiber that waits for a record lock looks for a deadlock.
 const LOOK_FOR_DEADLOCK: Duration = Duration::from_millis(250);
 
-/// `flock`, plainly.
+/// `flock` as the kernel does it, for the process or for the caller's simulated host.
+pub(crate) fn flock_raw(fd: RawFd, operation: c_int) -> isize {
+    locks::flock(fd, operation).unwrap_or_else(|| sys::flock_raw(fd, operation))
+}
+
+/// `fcntl` as the kernel does it, for the process or for the caller's simulated host.
 ///
 /// # Safety
-/// None beyond what the file's users expect of its locks.
-pub(crate) unsafe fn flock_raw(fd: RawFd, operation: c_int) -> isize {
-    // SAFETY: plain numbers.
-    unsafe { sys::syscall6(libc::SYS_flock, fd as usize, operation as usize, 0, 0, 0, 0) }
+/// As for libc's `fcntl`.
+pub(crate) unsafe fn fcntl_raw(fd: RawFd, command: c_int, argument: usize) -> isize {
+    // SAFETY: the caller's promise.
+    unsafe { locks::fcntl(fd, command, argument).unwrap_or_else(|| sys::fcntl_raw(fd, command, argument)) }
 }
 
 pub(crate) fn flock(fd: RawFd, operation: c_int) -> Result<usize, Stop> {
-    // SAFETY: plain numbers.
-    let now = |operation| unsafe { flock_raw(fd, operation) };
+    let now = |operation| flock_raw(fd, operation);
     let waits = matches!(operation, libc::LOCK_SH | libc::LOCK_EX) && backoff::may_yield();
     if !waits {
         return op::check(now(operation));
@@ -46,7 +51,7 @@ pub(crate) fn flock(fd: RawFd, operation: c_int) -> Result<usize, Stop> {
 /// `lock` is what the kernel expects of these commands.
 pub(crate) unsafe fn set_and_wait(fd: RawFd, command: c_int, lock: usize) -> Result<usize, Stop> {
     // SAFETY: the caller's promise.
-    let call = |command| unsafe { sys::fcntl_raw(fd, command, lock) };
+    let call = |command| unsafe { fcntl_raw(fd, command, lock) };
     if !backoff::may_yield() {
         return op::check(call(command));
     }
@@ -78,7 +83,7 @@ pub(crate) fn lockf(fd: RawFd, command: c_int, length: off_t, in_fiber: bool) ->
     let argument = |lock: &mut libc::flock| std::ptr::from_mut(lock) as usize;
     let call = |command, lock: &mut libc::flock| {
         // SAFETY: the lock lives through the call.
-        op::check(unsafe { sys::fcntl_raw(fd, command, argument(lock)) })
+        op::check(unsafe { fcntl_raw(fd, command, argument(lock)) })
     };
     match command {
         libc::F_TEST => {

@@ -20,8 +20,7 @@ pub(crate) const SYMBOLS: &[Symbol] = &[
 #[unsafe(no_mangle)]
 unsafe extern "C" fn flock(fd: c_int, operation: c_int) -> c_int {
     if !in_fiber(Probe::Other) {
-        // SAFETY: plain numbers.
-        return plain(unsafe { lock::flock_raw(fd, operation) }) as c_int;
+        return plain(lock::flock_raw(fd, operation)) as c_int;
     }
     let errno = Errno::save();
     errno.finish(lock::flock(fd, operation), libc::ETIMEDOUT)

@@ -24,11 +24,10 @@ use libc::{c_int, c_long};
 
 pub(super) use self::descriptor::owns;
 use crate::engine::fiber::header::Header;
-use crate::engine::scheduler::simulated::{SimState, StdLevel};
+use crate::engine::scheduler::simulated::{SimState, StdLevel, files};
 use crate::engine::scheduler::worker::Worker;
 use crate::hook::outcome::{Errno, plain};
 use crate::net::op::Stop;
-use crate::sys;
 
 /// Makes the linker take the functions that these modules define.
 pub(super) fn link() {
@@ -88,7 +87,7 @@ fn finish<T: TryFrom<i64>>(call: impl FnOnce() -> Result<usize, c_int>) -> T {
 /// # Safety
 /// The arguments are as the system call wants them.
 unsafe fn kernel<const N: usize>(number: c_long, arguments: [usize; N]) -> isize {
-    let [a, b, c, d, e, f] = std::array::from_fn(|index| arguments.get(index).copied().unwrap_or(0));
+    let arguments = std::array::from_fn(|index| arguments.get(index).copied().unwrap_or(0));
     // SAFETY: the caller's promise.
-    plain(unsafe { sys::syscall6(number, a, b, c, d, e, f) })
+    plain(unsafe { files::system_call(number, arguments) })
 }

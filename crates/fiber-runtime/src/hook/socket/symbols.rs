@@ -4,6 +4,7 @@ use std::ptr;
 
 use libc::{c_int, c_uint, c_void, mmsghdr, msghdr, size_t, sockaddr, socklen_t, ssize_t, timespec};
 
+use crate::engine::scheduler::simulated::files;
 use crate::hook::fortify;
 use crate::hook::outcome::{Errno, plain};
 use crate::hook::self_test::Probe;
@@ -238,12 +239,13 @@ unsafe extern "C" fn accept4(
     let plainly = !in_fiber(Probe::Accept) && (!accepting::do_fibers_accept() || !may_take_turns());
     if plainly {
         // SAFETY: the caller's promise.
-        return plain(unsafe { sys::accept4_raw(fd, address, address_length, flags) }) as c_int;
+        return unsafe { files::adopt(plain(sys::accept4_raw(fd, address, address_length, flags)) as c_int) };
     }
     let errno = Errno::save();
     // SAFETY: the caller's promise.
     let outcome = unsafe { accepting::accept(fd, (address, address_length), flags) };
-    errno.finish(outcome, libc::EAGAIN)
+    // SAFETY: the descriptor is new.
+    unsafe { files::adopt(errno.finish(outcome, libc::EAGAIN)) }
 }
 
 /// # Safety

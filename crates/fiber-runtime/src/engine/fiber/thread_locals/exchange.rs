@@ -81,9 +81,9 @@ mod channel;
 mod elf;
 mod functions;
 mod handle;
+mod landmarks;
 mod node;
 mod rayon;
-mod scope;
 
 use channel::Numbers;
 use handle::OwnHandle;
@@ -92,11 +92,11 @@ pub(crate) use handle::{
 };
 #[cfg(feature = "sim-std")]
 pub(crate) use handle::{begin_thread, can_begin_thread};
+pub(crate) use landmarks::Function;
 use node::Node;
 pub(crate) use node::queue_lock_functions;
 use rayon::Rayon;
 pub(crate) use rayon::{rayon_search_functions, rayon_sleep_functions};
-pub(crate) use scope::thread_scope_functions;
 
 /// Thread-locals that may be exchanged under a suspended fiber, by the path of the static, and why
 /// each may.
@@ -273,6 +273,11 @@ pub(crate) fn thread_owns_a_lock() -> bool {
 /// it.
 pub(crate) fn is_queue_node(word: usize) -> bool {
     Map::get().is_some_and(|map| map.nodes.iter().any(|node| node.contains(map, word)))
+}
+
+/// Whether `address` is in a thread-local of the calling thread that each fiber has for itself.
+pub(crate) fn is_private(address: usize) -> bool {
+    Map::get().is_some_and(|map| map.contains(ptr::without_provenance_mut(address)))
 }
 
 /// The bytes of an owner's thread-locals while they are not in the thread's block.

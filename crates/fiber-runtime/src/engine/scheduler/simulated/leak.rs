@@ -114,12 +114,15 @@ impl Worker {
     /// The runtime's reference is never given up, so the fiber may remain in the ready queue.
     fn leak(&self, fiber: &Fiber) {
         let header = fiber.header();
+        let sim = self.sim().expect("only a simulation leaks fibers");
+        #[cfg(feature = "hook")]
+        sim.keep_borrowed(self, header);
         match header.phase.replace(Phase::Done) {
             Phase::Done => return,
             Phase::Parked | Phase::Ready => {}
             phase => unreachable!("fiber {fiber} is leaked in the phase {phase:?}"),
         }
-        let sim = self.sim().expect("only a simulation leaks fibers");
+        sim.leaked.borrow_mut().push(header.id);
         if header.id == FIRST_FIBER {
             sim.has_leaked_first_fiber.set(true);
         }
