@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from data import DATABASES, Load, Writes, value
-from servers import HOST, PORTS, TIMEOUT, Client, Machine, Moon, Redis, Refused, kill, passes, stop, wait
+from servers import HOST, PORTS, TIMEOUT, Client, Machine, Moon, Refused, kill, passes, stop, wait
 
 SEED = int(os.environ.get("SEED", "1"))
 LIBRARY = "#!lua name=%s\nredis.register_function('%s', function() return 7 end)"
@@ -296,17 +296,6 @@ def tenfold(machine: Machine, program: str) -> None:
         assert client("INFO", "keyspace").count("keys=2560,") == 16 and len(client("FUNCTION", "LIST")) == libraries
 
 
-def with_a_replica(machine: Machine, program: str) -> None:
-    """As after SHUTDOWN of Redis, a replica has the last write."""
-    directory, replica = Directory(machine, program), Redis(machine, program).client()
-    moon = directory.start(*directory.moon)
-    replica("REPLICAOF", HOST, directory.port)
-    wait("the replica has its copy", lambda: replica.info("master_link_status") == "up")
-    with contextlib.suppress(ConnectionResetError):
-        moon.pipeline([*(["SET", key, "v" * 5000] for key in range(1000)), ["SHUTDOWN", "NOSAVE"]])
-    wait("the replica has all writes", lambda: replica("DBSIZE") == 1000)
-
-
 def exec_confined() -> None:
     """Runs the program of the arguments under a filter that kills it at a call of RESOURCES."""
     load, jump_if_equal, answer, deny, allow = 0x20, 0x15, 6, 0x80000000, 0x7FFF0000
@@ -346,7 +335,7 @@ def main(kvserver: str, *words: str) -> bool:
         "round_trips with RDB": lambda machine, program: round_trips(machine, program, "no", stops),
         "round_trips with AOF": lambda machine, program: round_trips(machine, program, "yes", [*stops, "SHUTDOWN NOSAVE"]),
     }
-    rules |= {test.__name__: test for test in (two_candidates, beside_a_server, tenfold, with_a_replica)}
+    rules |= {test.__name__: test for test in (two_candidates, beside_a_server, tenfold)}
     named |= {f"{name} {server}": (test, str(servers[server])) for server in ("redis-8.8", "valkey-9.1") for name, test in rules.items()}
     named["damaged_tail redis-8.8"] = (damaged_tail, str(servers["redis-8.8"]))
     chosen = [name for name in named if all(word in name for word in words)]

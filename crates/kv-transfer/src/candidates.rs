@@ -12,18 +12,18 @@
 use std::fmt;
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
-use std::io::Read as _;
+use std::io::{BufReader, Read as _, Seek as _};
 use std::path::{Path, PathBuf};
 
 use jiff::{SignedDuration, Timestamp};
 use kv_node::storage::append_only::AppendOnly;
 use kv_protocol::command::program::DATABASES;
-use kv_values::rdb::Part;
+use kv_values::rdb::{Part, Reader};
 use kv_values::value::record::split_deadline;
 use kv_values::value::stream::Stream;
 use kv_values::value::{Kind, Value};
 
-use crate::import;
+use crate::progress::Progress;
 
 /// The first bytes of an RDB file, in which Redis records when it has begun the file.
 const HEAD_BYTES: u64 = 128;
@@ -128,9 +128,12 @@ fn date_of_original(path: &Path) -> Option<Timestamp> {
 
 /// Sums up the keys and functions of an RDB file, in whichever order and encoding it has them. It
 /// leaves out what has expired, and what no replay holds.
-fn digest(file: &File, now_ms: u64) -> Option<u64> {
+fn digest(mut file: &File, now_ms: u64) -> Option<u64> {
     let mut sum = 0_u64;
-    let add = |part| {
+    let length = file.rewind().and_then(|()| file.metadata()).ok()?.len();
+    let mut reader = Reader::new(BufReader::new(file)).ok()?;
+    let mut progress = Progress::new();
+    while let Some(part) = reader.next().ok()? {
         let own = match part {
             Part::Key { database, key, value: Ok(value), deadline }
                 if database < DATABASES as u64 && deadline.is_none_or(|at| at > now_ms) =>
@@ -142,9 +145,8 @@ fn digest(file: &File, now_ms: u64) -> Option<u64> {
             Part::Key { .. } | Part::AofBase | Part::Slot => None,
         };
         sum = sum.wrapping_add(own.unwrap_or(0));
-        Ok(())
-    };
-    import::read(file, add).ok()?;
+        progress.bytes(reader.position(), Some(length));
+    }
     Some(sum)
 }
 

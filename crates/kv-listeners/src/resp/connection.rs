@@ -166,7 +166,7 @@ impl Drop for ClientConnection<'_> {
             self.report_eviction();
         }
         if self.session.has_shut_down {
-            #[expect(clippy::mem_forget, reason = "the end of the process closes the socket")]
+            #[allow(clippy::mem_forget, reason = "the end of the process closes the socket")]
             std::mem::forget(self.stream.share());
         }
         self.session.end_pushes(self.server, self.connection);

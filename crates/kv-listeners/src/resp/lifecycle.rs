@@ -57,8 +57,8 @@ impl Lifecycle {
         self.is_loading.load(Ordering::Acquire)
     }
 
-    /// The value of `appendonly` that clients see. Under the name `redis-server`, scripts choose the
-    /// files by it. Any other node has its log.
+    /// The value of `appendonly` that clients see. Under the name `redis-server`, scripts choose
+    /// the files by it. Any other node has its log.
     pub(crate) fn is_append_only(&self) -> bool {
         !self.lacks_append_only.load(Ordering::Relaxed)
     }

@@ -35,7 +35,7 @@ impl Group {
     /// are applied. A held write is refused at its deadline, or when the group stops.
     ///
     /// # Errors
-    /// This node does not lead, or a write is still in flight at `deadline`. Writes are held anyway.
+    /// This node does not lead, or a write is in flight at `deadline`. Writes are held anyway.
     pub fn hold_writes(&self, deadline: Instant) -> Result<(), Error> {
         self.gate.is_closed.store(true, Ordering::Relaxed);
         let answers = self.execute(&[BackgroundTask::Evict], RequestOptions::until(deadline))?;

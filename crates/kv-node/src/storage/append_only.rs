@@ -149,8 +149,8 @@ impl AppendOnly {
         Ok(checksums)
     }
 
-    /// Refuses the files of a running Redis: it would lose its later writes with them. It finds only
-    /// the processes that `/proc` shows to this user.
+    /// Refuses the files of a running Redis: it would lose its later writes with them. It finds
+    /// only the processes that `/proc` shows to this user.
     ///
     /// # Errors
     /// A process has one of the files open for writing.
