@@ -371,7 +371,8 @@ def tenfold(machine: Machine, program: str) -> None:
 
     moon = Moon(machine)
     send(source, [command for number in range(16, 160) for command in (["SELECT", number], ["FLUSHDB"])])
-    moon.follow(redis.url)
+    # Each library is a commit of its own.
+    moon.follow(redis.url, seconds=600)
     expect(moon, 0, "has taken over", "import", "--take-over", redis.url)
     has_all(moon.client())
     expect(moon, 0, "is the master", "export", "--fail-back", redis.url)

@@ -66,9 +66,9 @@ class Client:
         return next((value for own, _, value in fields if own == name), "")
 
 
-def wait(what: str, look: Callable[[], Any]) -> Any:
+def wait(what: str, look: Callable[[], Any], seconds: int = TIMEOUT) -> Any:
     """Returns the first true result. Until then a server may be down, or refuse."""
-    end, last = time.monotonic() + TIMEOUT, None
+    end, last = time.monotonic() + seconds, None
     while time.monotonic() < end:
         try:
             if found := look():
@@ -76,7 +76,7 @@ def wait(what: str, look: Callable[[], Any]) -> Any:
         except (OSError, Refused, AssertionError) as error:
             last = error
         time.sleep(0.02)
-    raise TimeoutError(f"{what}: not within {TIMEOUT} s; {last!r}")
+    raise TimeoutError(f"{what}: not within {seconds} s; {last!r}")
 
 
 class Machine(contextlib.ExitStack):
@@ -186,11 +186,11 @@ class Moon:
         assert bool(done.returncode) == fails, f"kvctl {words}: {done.returncode}\n{done.stdout}{done.stderr}"
         return done.stdout + done.stderr if fails else done.stdout
 
-    def follow(self, *words: object) -> "subprocess.Popen[bytes]":
+    def follow(self, *words: object, seconds: int = TIMEOUT) -> "subprocess.Popen[bytes]":
         """Returns kvctl when it has caught up."""
         name = f"follow-{next(PORTS)}"
         process = self.machine.start(name, self.machine.kvserver, "ctl", "-f", self.conf, "import", "--follow", *words)
-        wait("kvctl catches up", lambda: "ready for --take-over" in self.machine.log(name) or process.poll() is not None)
+        wait("kvctl catches up", lambda: "ready for --take-over" in self.machine.log(name) or process.poll() is not None, seconds)
         assert process.poll() is None, self.machine.log(name)
         return process
 

@@ -279,8 +279,8 @@ pub(crate) enum Command {
     /// Import the keys, TTLs and functions of Redis or Valkey into an empty cluster
     ///
     /// The source is checked first. If it is damaged, or has keys that the cluster cannot hold,
-    /// such as those of modules, nothing is written. Without --follow, the import fails if the source
-    /// changes meanwhile.
+    /// such as those of modules, nothing is written. Without --follow, the import fails if the
+    /// source changes meanwhile.
     Import {
         /// An RDB file such as dump.rdb, an append-only file, a directory such as appendonlydir or
         /// its manifest, - for standard input, or a running server:

@@ -1,5 +1,5 @@
 //! `Digests`: what the second pass has read, for a server whose counters do not distinguish a write
-//! from an expiry. A third pass compares the keys with them. They take about 100 bytes for each key.
+//! from an expiry. A third pass compares the keys with them. They take about 100 bytes a key.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -99,8 +99,8 @@ impl Digests {
 mod tests {
     use super::*;
 
-    /// Whether `first`, at the time 0, and `later`, after a minute, count as the same keys. Each key
-    /// is a name, a value, and a TTL in seconds or 0.
+    /// Whether `first`, at the time 0, and `later`, after a minute, count as the same keys. Each
+    /// key is a name, a value, and a TTL in seconds or 0.
     fn is_same(
         first: &[(&'static str, &'static str, u64)],
         later: &[(&'static str, &'static str, u64)],

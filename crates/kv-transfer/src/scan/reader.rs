@@ -290,7 +290,7 @@ impl<'a> Reader<'a> {
         Ok(self.entries(found, asked_ms))
     }
 
-    /// Takes keys with the replies of `PTTL`, and leaves out those that have expired or are removed.
+    /// Takes keys with the replies of `PTTL`, and leaves out those that no longer exist.
     fn entries(&self, found: Vec<(Bytes, Content, i64)>, asked_ms: u64) -> Vec<Entry> {
         let answered_ms = now_ms();
         let entry = |(key, content, ttl): (Bytes, Content, i64)| {
