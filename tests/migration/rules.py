@@ -257,6 +257,16 @@ def torn_backup(machine: Machine, program: str) -> None:
     expect(moon, 0, "truncated or damaged", "import", "--partial", machine.directory / "0.backup")
 
 
+def torn_backup_of_shards(machine: Machine, program: str) -> None:
+    """A backup whose first shard is empty does not begin as an append-only file."""
+    sharded, moon, file = Moon(machine, shards=2), Moon(machine), machine.directory / "all.backup"
+    send(sharded.client(), [["SET", f"short:{{a}}{number}", number] for number in range(100)])
+    expect(sharded, 0, "", "backup", file)
+    expect(moon, 0, "100", "restore", file)
+    file.write_bytes(file.read_bytes()[:1000])
+    expect(moon, 1, "begins as a backup", "import", "--force", file)
+
+
 def shared_directory(machine: Machine, program: str) -> None:
     """Beside a writer, no tool replaces a file of Redis, and a file is final when its command has ended."""
     redis, moon = Redis(machine, program, "--appendonly", "yes", "--appendfsync", "always"), Moon(machine)
@@ -390,7 +400,8 @@ def main(kvserver: str, *words: str) -> bool:
 
     servers = {"redis-8.8": programs.redis8(), "valkey-9.1": programs.valkey("valkey-server")}
     tests = (nearly_full, changes, expiry, clusters, only_copy, shared_directory, way_there_and_back, tenfold)
-    cases = [(test, server) for test in tests for server in servers] + [(torn_backup, "redis-8.8"), (many_keys, "redis-8.8")]
+    cases = [(test, server) for test in tests for server in servers]
+    cases += [(test, "redis-8.8") for test in (torn_backup, torn_backup_of_shards, many_keys)]
     named = {f"{test.__name__} {server}": (test, str(servers[server])) for test, server in cases}
     chosen = [name for name in named if all(word in name for word in words)]
     results = [passes(name, named[name][0], os.path.abspath(kvserver), named[name][1]) for name in chosen]
