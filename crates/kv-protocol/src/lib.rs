@@ -15,6 +15,7 @@ pub mod source;
 pub mod table;
 pub mod text;
 pub mod throttle;
+pub mod turn;
 pub mod wire;
 
 /// The last arm of a `match` that names all variants of a `#[non_exhaustive]` enum of this crate.

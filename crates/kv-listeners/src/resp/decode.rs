@@ -264,8 +264,9 @@ impl Decoder {
     /// front.
     fn rebase(&mut self, by: usize) {
         self.cursor -= by;
-        for span in &mut self.spans {
-            *span = span.start - by..span.end - by;
+        // A request with a million words takes many reads, and only the first one shifts it.
+        if by > 0 {
+            self.spans.iter_mut().for_each(|span| *span = span.start - by..span.end - by);
         }
         if let State::Inline { searched } = &mut self.state {
             *searched -= by;

@@ -9,6 +9,7 @@ use std::io::{self, IoSlice, Write};
 use bytes::Bytes;
 use kv_protocol::command::Reply;
 use kv_protocol::command::strings::{self, Shape, Strings};
+use kv_protocol::turn;
 
 /// Which dialect a connection speaks. `HELLO` switches it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -360,7 +361,7 @@ impl Output {
             Reply::Array(replies) | Reply::Set(replies) => {
                 let is_set = is_typed && matches!(reply, Reply::Set(_));
                 self.header(if is_set { b'~' } else { b'*' }, replies.len());
-                replies.iter().for_each(|reply| self.reply(reply, version));
+                turn::for_each(replies.iter(), |reply| self.reply(reply, version));
             }
             Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Table(pairs) => {
                 let is_nested = if is_typed {
@@ -373,13 +374,13 @@ impl Output {
                 } else {
                     self.map(pairs.len(), version)
                 }
-                for (first, second) in pairs {
+                turn::for_each(pairs.iter(), |(first, second)| {
                     if is_nested {
                         self.array(2);
                     }
                     self.reply(first, version);
                     self.reply(second, version);
-                }
+                });
             }
             Reply::Strings(shape, strings) => self.strings(*shape, strings, version),
             _ => kv_protocol::unknown_variant(),

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::codec::{DecodeError, Reader, put_bytes, put_signed, put_varint};
 use super::limits::MAX_VALUE_BYTES;
 use super::strings::{Shape, Strings};
+use crate::turn::{self, Turn};
 
 /// Arrays in arrays that a decoder follows.
 const MAX_DEPTH: usize = 32;
@@ -123,6 +124,7 @@ impl Reply {
     }
 
     /// About how many bytes the reply takes when it is sent. It is the same for its flat form.
+    /// For a long aggregate, a fiber yields now and then.
     #[inline]
     pub fn bytes(&self) -> usize {
         16 + match self {
@@ -140,9 +142,9 @@ impl Reply {
             Reply::Verbatim { text, .. } => text.len(),
             // U+FFFD has three bytes.
             Reply::Line { text, .. } => String::from_utf8_lossy(text).len(),
-            Reply::Array(replies) | Reply::Set(replies) => replies.iter().map(Reply::bytes).sum(),
-            Reply::Map(pairs) | Reply::Pairs(pairs) => pairs.iter().map(|(a, b)| a.bytes() + b.bytes()).sum(),
-            Reply::Table(pairs) => pairs.iter().map(|(a, b)| 16 + a.bytes() + b.bytes()).sum(),
+            Reply::Array(replies) | Reply::Set(replies) => turn::sum(replies, Reply::bytes),
+            Reply::Map(pairs) | Reply::Pairs(pairs) => turn::sum(pairs, |(a, b)| a.bytes() + b.bytes()),
+            Reply::Table(pairs) => turn::sum(pairs, |(a, b)| 16 + a.bytes() + b.bytes()),
             Reply::Strings(_, strings) => 16 * strings.count() + strings.text_bytes(),
             Reply::Integer(_) | Reply::Boolean(_) | Reply::Null | Reply::NullArray => 0,
         }
@@ -162,9 +164,9 @@ impl Reply {
 
     fn content_memory_bytes(&self) -> usize {
         match self {
-            Reply::Array(replies) | Reply::Set(replies) => replies.iter().map(Reply::memory_bytes).sum(),
+            Reply::Array(replies) | Reply::Set(replies) => turn::sum(replies, Reply::memory_bytes),
             Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Table(pairs) => {
-                pairs.iter().map(|(a, b)| a.memory_bytes() + b.memory_bytes()).sum()
+                turn::sum(pairs, |(a, b)| a.memory_bytes() + b.memory_bytes())
             }
             // The size of the objects, so a limit is the same at every node.
             Reply::Strings(_, strings) => Reply::ELEMENT_BYTES * strings.count() + 2 * strings.text_bytes(),
@@ -184,6 +186,20 @@ impl Reply {
                 | Reply::Table(_)
                 | Reply::Strings(..)
         )
+    }
+
+    /// Frees the parts of each long aggregate in a reply that is no longer needed. It may yield,
+    /// which the drop of millions of parts would not.
+    #[doc(hidden)]
+    #[inline]
+    pub fn release(&mut self) {
+        match self {
+            Reply::Array(replies) | Reply::Set(replies) => release_parts(replies, |reply| reply),
+            Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Table(pairs) => {
+                release_parts(pairs, |(_, second)| second);
+            }
+            _ => {}
+        }
     }
 
     pub(crate) fn put(&self, out: &mut Vec<u8>, types: Types) {
@@ -206,21 +222,24 @@ impl Reply {
             Reply::Array(replies) | Reply::Set(replies) => {
                 tag(7, if matches!(self, Reply::Array(_)) { 7 } else { 8 });
                 put_varint(out, replies.len() as u64);
-                replies.iter().for_each(|reply| reply.put(out, types));
+                turn::for_each(replies.iter(), |reply| reply.put(out, types));
             }
             Reply::Map(pairs) | Reply::Pairs(pairs) => {
                 tag(7, if matches!(self, Reply::Map(_)) { 9 } else { 10 });
                 put_varint(out, pairs.len() as u64 * if types == Types::All { 1 } else { 2 });
-                pairs.iter().flat_map(|(a, b)| [a, b]).for_each(|reply| reply.put(out, types));
+                turn::for_each(pairs.iter(), |(first, second)| {
+                    first.put(out, types);
+                    second.put(out, types);
+                });
             }
             Reply::Table(pairs) => {
                 tag(7, 17);
                 put_varint(out, pairs.len() as u64);
-                for (key, value) in pairs {
+                turn::for_each(pairs.iter(), |(key, value)| {
                     out.extend([7, 2].into_iter().filter(|_| types == Types::Flat));
                     key.put(out, types);
                     value.put(out, types);
-                }
+                });
             }
             Reply::Double(text) | Reply::BigNumber(text) => {
                 tag(4, if matches!(self, Reply::Double(_)) { 11 } else { 12 });
@@ -260,11 +279,11 @@ impl Reply {
             4 => Reply::Bulk(bytes(reader)?),
             5 => Reply::Null,
             6 => Reply::NullArray,
-            7 if depth > 0 => Reply::Array(reader.list(usize::MAX, inner)?),
-            8 if depth > 0 => Reply::Set(reader.list(usize::MAX, inner)?),
-            9 if depth > 0 => Reply::Map(reader.list(usize::MAX, pair)?),
-            10 if depth > 0 => Reply::Pairs(reader.list(usize::MAX, pair)?),
-            17 if depth > 0 => Reply::Table(reader.list(usize::MAX, pair)?),
+            7 if depth > 0 => Reply::Array(take_parts(reader, inner)?),
+            8 if depth > 0 => Reply::Set(take_parts(reader, inner)?),
+            9 if depth > 0 => Reply::Map(take_parts(reader, pair)?),
+            10 if depth > 0 => Reply::Pairs(take_parts(reader, pair)?),
+            17 if depth > 0 => Reply::Table(take_parts(reader, pair)?),
             11 => Reply::Double(bytes(reader)?),
             12 => Reply::BigNumber(bytes(reader)?),
             13 => Reply::Boolean(reader.signed()? != 0),
@@ -275,6 +294,31 @@ impl Reply {
             tag @ (15 | 16) => Reply::Line { is_error: tag == 16, text: bytes(reader)? },
             tag => return Err(DecodeError::Tag { what: "reply", tag }),
         })
+    }
+}
+
+/// As [`Reader::list`], for a list that may have millions of items. It may yield.
+fn take_parts<T>(
+    reader: &mut Reader,
+    part: impl Fn(&mut Reader) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
+    let count = reader.count(usize::MAX)?;
+    let mut parts = Vec::with_capacity(count.min(1024));
+    let turn = Turn::default();
+    while parts.len() < count {
+        turn::push(&mut parts, part(reader)?);
+        turn.count(parts.len());
+    }
+    Ok(parts)
+}
+
+/// `inner` returns the reply in a part that may be an aggregate.
+#[inline(never)]
+fn release_parts<T>(parts: &mut Vec<T>, inner: impl Fn(&mut T) -> &mut Reply) {
+    if turn::is_short(parts.len()) {
+        parts.iter_mut().for_each(|part| inner(part).release());
+    } else {
+        turn::paced(parts.drain(..)).for_each(|mut part| inner(&mut part).release());
     }
 }
 

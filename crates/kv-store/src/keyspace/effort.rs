@@ -16,6 +16,7 @@ use std::time::Duration;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::DatabaseCounts;
 use kv_protocol::command::edit::Edit;
+use kv_protocol::turn;
 use kv_values::value::Kind;
 
 use super::summary::Summary;
@@ -130,7 +131,7 @@ pub(super) fn edits_ns(kind: Kind, edits: &[u8]) -> u64 {
 
 #[inline(never)]
 fn count_edits(edits: &[u8]) -> u64 {
-    Edit::all(edits).map_while(Result::ok).count() as u64
+    turn::paced(Edit::all(edits).map_while(Result::ok)).count() as u64
 }
 
 #[inline(always)]

@@ -75,6 +75,7 @@ pub struct WriteBatch<'a> {
     /// Changed keys for `SCAN`, from its first use on.
     by_position: RefCell<Option<listing::ByPosition>>,
     meter: meter::Meter,
+    turns: meter::Turns,
     held: held::Held<'a>,
     /// See [`WriteBatch::needs_time`].
     needs_time: Cell<bool>,
@@ -186,6 +187,7 @@ impl<'a> WriteBatch<'a> {
             tick: None,
             by_position: RefCell::new(None),
             meter: meter::Meter::default(),
+            turns: meter::Turns::default(),
             held: held::Held::default(),
             needs_time: Cell::new(false),
             has_looked_up: Cell::new(false),
@@ -454,7 +456,7 @@ impl<'a> WriteBatch<'a> {
 
     /// Whether it belongs to an entry of an older release, whose commands every node executes.
     /// Commands do not ask: those that differ have rows in `legacy/commands.rs`.
-    fn is_old(&self) -> bool {
+    pub(crate) fn is_old(&self) -> bool {
         matches!(self.role, Role::OldEntry(_))
     }
 

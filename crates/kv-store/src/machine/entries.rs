@@ -349,9 +349,10 @@ fn add_entry(
                 true
             },
         )?;
-        if !is_applied {
+        if !is_applied || effects.is_empty() {
             break;
         }
+        write_batch.pass_key();
     }
     Ok(added)
 }

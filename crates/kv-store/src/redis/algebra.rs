@@ -10,6 +10,7 @@
 
 use std::iter::Peekable;
 
+use kv_protocol::turn;
 use kv_values::value::Collection;
 use kv_values::value::record::Record;
 
@@ -138,7 +139,7 @@ fn union<'a, S: Scoring>(
             let rank = *ranks.part(&member).entry(member).or_insert(members.len());
             match members.get_mut(rank) {
                 Some((_, sum)) => *sum = scoring.aggregate(*sum, score),
-                None if batch.hold(2 * MEMBER_BYTES) => members.push((member, score)),
+                None if batch.hold(2 * MEMBER_BYTES) => turn::push(&mut members, (member, score)),
                 None => return members,
             }
         }

@@ -221,6 +221,8 @@ impl Operation {
 }
 
 pub(crate) fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    /// The bytes that are compared between two looks at the turn.
+    const PART_BYTES: usize = 64 << 10;
     let operation = Operation::parse(words)?;
     let sources = look_up_all(batch, words.tail(3), |key| long_string(batch, key), |(_, length)| *length)?;
     let length = sources.iter().map(|(_, length)| *length).max().unwrap_or(0);
@@ -250,8 +252,13 @@ pub(crate) fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         }
     }
     if let Operation::Compare(compare) = operation {
-        let others = others.0.into_iter().chain(std::iter::repeat((0, 0)));
-        result.iter_mut().zip(others).for_each(|(byte, (any, several))| *byte = compare(*byte, any, several));
+        let mut others = others.0.into_iter().chain(std::iter::repeat((0, 0)));
+        for part in result.chunks_mut(PART_BYTES) {
+            batch.take_turn(part.len());
+            part.iter_mut()
+                .zip(&mut others)
+                .for_each(|(byte, (any, several))| *byte = compare(*byte, any, several));
+        }
     }
     put_as(batch, "set", words.get(2), &result, 0)?;
     Ok(count(length))

@@ -6,6 +6,7 @@ use std::ops::{Deref, DerefMut, Range};
 
 use kv_protocol::command::random;
 use kv_protocol::command::stop::Stop;
+use kv_protocol::turn;
 use kv_values::value::record::{RECORD_BYTES, Record};
 use kv_values::value::{Builder, Collection, Editor, Kind, Pace, Value};
 
@@ -52,7 +53,11 @@ pub(super) fn open_existing<'a>(
         Ok((own, deadline, origin)) => {
             Ok(Some(Opened { key, is_new: false, editor: batch.editor(own), deadline, origin }))
         }
-        Err(false) => Ok(None),
+        Err(false) => {
+            // A pop may name any number of keys.
+            batch.pass_key();
+            Ok(None)
+        }
         Err(true) => Err(wrong_type()),
     }
 }
@@ -200,7 +205,7 @@ pub(super) fn gather<T>(
         // A vector that grows has spare places.
         batch.hold(if gathered.len() < known { bytes - size_of::<T>() } else { bytes + size_of::<T>() });
         batch.count_work(2 * CHANGE_WORK + bytes / 2);
-        gathered.push(part);
+        turn::push(&mut gathered, part);
         if !batch.affords(0) {
             break;
         }

@@ -11,6 +11,7 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
+use kv_protocol::turn;
 use kv_values::gauge::{Amount, SKETCHES};
 use kv_values::value::Value;
 use smallvec::SmallVec;
@@ -62,7 +63,7 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let is_new = found.is_none();
     let (old, deadline) = found.unwrap_or((Bytes::from_static(sketch::EMPTY), 0));
     let is_dense = sketch::is_dense(&old);
-    let raises = words.tail(2).iter().map(|element| sketch::register(element));
+    let raises = turn::paced(words.tail(2).iter()).map(|element| sketch::register(element));
     let raises: SmallVec<[Register; MAX_PATCHES]> =
         raises.filter(|register| !is_dense || sketch::dense_patch(&old, *register).is_some()).collect();
     let has_changed = if is_dense && raises.len() <= MAX_PATCHES {

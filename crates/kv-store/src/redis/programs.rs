@@ -109,10 +109,15 @@ fn limit_long_reply(batch: &WriteBatch<'_>, words: &[&[u8]], held: usize, reply:
         batch.stop(Stop::Replies);
     } else if bytes > limit && reply.is_aggregate() && !Needs::of(words).writes {
         let problem = format!("the reply of {bytes} bytes exceeds max_client_backlog_bytes ({limit})");
+        reply.release();
         *reply = Reply::Error(format!("ERR {problem}: ask for less at a time").into());
         return;
     }
     batch.set_held(held + reply.memory_bytes());
+    if batch.stopped().is_some() && !batch.is_old() {
+        // An error replaces the reply.
+        reply.release();
+    }
 }
 
 /// `call` runs each command of the transaction.
@@ -148,7 +153,8 @@ fn transact<C>(
 
 /// Returns the reply of `EXEC` if a watched key may have changed.
 pub(crate) fn abort_reply(batch: &WriteBatch<'_>, watched: &[Watched]) -> Option<Reply> {
-    match watched.iter().map(|it| batch.verdict(it.database, &it.key, it.revision)).max()? {
+    let watched = watched.iter().inspect(|_| batch.pass_key());
+    match watched.map(|it| batch.verdict(it.database, &it.key, it.revision)).max()? {
         Verdict::Unchanged => None,
         Verdict::Changed => Some(Reply::NullArray),
         Verdict::Unknown(reason) => {

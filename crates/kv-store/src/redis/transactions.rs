@@ -23,6 +23,7 @@ pub(super) fn rows() -> Vec<Spec> {
 /// Returns the tokens of keys, which a transaction checks later.
 pub(super) fn watch(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let revisions = words.tail(1).iter().map(|key| {
+        batch.pass_key();
         // EXEC could not name a longer one.
         batch.check(key, 0)?;
         Ok(Reply::Integer(batch.watch_token(batch.database(), key) as i64))

@@ -5,7 +5,7 @@ use fiber_rpc::{CallContext, Dispatch, Status};
 use kv_node::group::RequestOptions;
 use kv_protocol::command::program::{decode_programs, encode_answers};
 use kv_protocol::command::reply::Types;
-use kv_protocol::command::{Error, Origin, Refusal};
+use kv_protocol::command::{Error, Origin, Refusal, Reply};
 use kv_protocol::table::receive_programs;
 use kv_protocol::wire::programs::{START_BY, TYPED};
 use kv_protocol::wire::proto::{ExecuteRequest, ExecuteResponse};
@@ -61,16 +61,18 @@ impl proto::KvProgram for KvService {
             origin: Origin { deadline, ..origin.unwrap_or_default() },
             ..options(&self.config.settings, cx, &request)
         };
-        let answers = self.traced(&request, programs.iter().map(redis::name_of_program), || match origin {
-            Some(_) if start_by.is_some() && deadline.is_none() => {
-                tracing::debug!("a forwarded write may be late, and is refused");
-                vec![Err(Error::refused(Refusal::DeadlineExceeded))]
-            }
-            Some(_) => self.execute_programs(&programs, options),
-            None => self.route_programs(&programs, options),
-        });
+        let mut answers =
+            self.traced(&request, programs.iter().map(redis::name_of_program), || match origin {
+                Some(_) if start_by.is_some() && deadline.is_none() => {
+                    tracing::debug!("a forwarded write may be late, and is refused");
+                    vec![Err(Error::refused(Refusal::DeadlineExceeded))]
+                }
+                Some(_) => self.execute_programs(&programs, options),
+                None => self.route_programs(&programs, options),
+            });
         let types = if cx.metadata().get(TYPED).is_some() { Types::All } else { Types::Flat };
         let mut encoded = encode_answers(&answers, types);
+        answers.iter_mut().flatten().for_each(Reply::release);
         drop(answers);
         let _reply = account.charge(Part::Replies).of(encoded.len());
         while !encoded.is_empty() {

@@ -10,6 +10,7 @@ use kv_node::group::{Answers, RequestOptions};
 use kv_node::traces::{Traces, names};
 use kv_process::metrics::Sample;
 use kv_protocol::command::{Error, Program, ReadMode, Reply};
+use kv_protocol::turn;
 use kv_store::legacy;
 use kv_store::redis::{self, Spec};
 
@@ -279,9 +280,14 @@ impl ClientConnection<'_> {
         let programs = &planned.programs[first..];
         let answers = &mut self.run_first(programs, start, mode)[..];
         let mut has_errors = false;
+        let mut has_parts = false;
         for (program, answer) in programs.iter().zip(&mut *answers) {
             match answer {
-                Ok(reply @ Reply::Array(_)) => legacy::restore_types(program, reply),
+                Ok(reply @ Reply::Array(_)) => {
+                    legacy::restore_types(program, reply);
+                    has_parts = true;
+                }
+                Ok(Reply::Set(_) | Reply::Map(_) | Reply::Pairs(_) | Reply::Table(_)) => has_parts = true,
                 Ok(_) => {}
                 Err(_) => has_errors = true,
             }
@@ -298,7 +304,11 @@ impl ClientConnection<'_> {
         if self.server.statistics.may_be_slow(took.nanos) {
             self.note_slow(batch, planned, [start, end], took);
         }
-        self.encode(batch, planned, answers, took)?;
+        let sent = self.encode(batch, planned, answers, took);
+        if has_parts {
+            answers.iter_mut().flatten().for_each(Reply::release);
+        }
+        sent?;
         if first + count == planned.len() {
             planned.clear();
         }
@@ -347,7 +357,7 @@ impl ClientConnection<'_> {
         self.note_cross_slot(&program);
         match self.run_one(program) {
             Ok(Reply::Array(revisions)) => {
-                for (key, revision) in words.tail(1).zip(revisions) {
+                for (key, revision) in turn::paced(words.tail(1).zip(revisions)) {
                     if let Reply::Integer(revision) = revision {
                         self.session.watched.add(database, key, revision as u64);
                     }

@@ -195,3 +195,16 @@ fn strings_that_are_written_already_are_sent_as_their_objects() {
         }
     }
 }
+
+#[test]
+fn other_fibers_run_while_a_long_reply_is_encoded() {
+    let runtime = kv_process::runtime::start(fiber_runtime::Runtime::builder().workers(1)).unwrap();
+    runtime.block_on(|| {
+        let pairs = Reply::Map(vec![(Reply::Integer(1), Reply::Null); 200_000]);
+        for reply in [Reply::Array(vec![Reply::Integer(1); 400_000]), pairs] {
+            let other = fiber_runtime::spawn(|| ());
+            Output::new().reply(&reply, Version::Two);
+            assert!(other.is_finished());
+        }
+    });
+}

@@ -14,6 +14,7 @@ use kv_protocol::command::queued::Queued;
 use kv_protocol::command::received::{Checked, Received};
 use kv_protocol::command::span::Span;
 use kv_protocol::command::{Call, Program, Watched, position};
+use kv_protocol::turn;
 use kv_store::acl::Denied;
 use kv_store::redis::monitor::Line;
 use kv_store::redis::{self, Local, Run, Spec};
@@ -82,7 +83,7 @@ impl Watching {
 
     /// Whether all keys take at most `limit` bytes with those that `words` adds.
     pub(in crate::resp) fn has_room(&self, database: u8, words: Arguments<'_>, limit: usize) -> bool {
-        let keys = words.tail(1).map(|key| (database, Bytes::copy_from_slice(key)));
+        let keys = turn::paced(words.tail(1)).map(|key| (database, Bytes::copy_from_slice(key)));
         let added: usize =
             keys.filter(|name| !self.keys.contains_key(name)).map(|(_, key)| weight(&key)).sum();
         added == 0 || self.bytes + added <= limit

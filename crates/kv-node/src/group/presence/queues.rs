@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 use kv_protocol::command::{Call, position};
 use kv_protocol::slots::slot;
+use kv_protocol::turn;
 use kv_store::keyspace::WriteBatch;
 use kv_store::keyspace::key::HashedKey;
 use kv_store::keyspace::reserved::{OWNERSHIP, is_reply};
@@ -150,7 +151,7 @@ impl Queues {
             let other = self.change(name).offers.insert(waiter.turn, request_id);
             assert_eq!(other, None, "turn {:?} has another offer", waiter.turn);
         } else {
-            for (name, after) in &waiter.queues {
+            for (name, after) in turn::paced(waiter.queues.iter()) {
                 let queue = match self.queues.get_mut(name) {
                     Some(queue) if name.wanted < Wanted::Entries && queue.offers.is_empty() => queue,
                     _ => self.change(name),
@@ -174,7 +175,7 @@ impl Queues {
             let removed = self.change(name).offers.remove(&waiter.turn);
             assert_eq!(removed, Some(request_id), "turn {:?} has another offer", waiter.turn);
         } else {
-            for (name, after) in &waiter.queues {
+            for (name, after) in turn::paced(waiter.queues.iter()) {
                 let queue = self.queues.get_mut(name).expect("a waiter has its queues");
                 let removed = queue.asleep.remove(&(*after, waiter.turn));
                 if queue.asleep.is_empty() {

@@ -8,6 +8,7 @@ use kv_protocol::command::position::position;
 use kv_protocol::command::program::{DATABASES, Rules};
 use kv_protocol::command::read::{KeyPageBuilder, MAX_SCAN_KEYS};
 use kv_protocol::command::{KeyPage, Reply};
+use kv_protocol::turn;
 use kv_values::value::Pace;
 
 use super::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, Role, WriteBatch};
@@ -100,7 +101,7 @@ impl WriteBatch<'_> {
                 if is_candidate(key) {
                     bytes += key.len() + 16;
                     self.hold(Reply::ELEMENT_BYTES + key.len());
-                    found.push(Bytes::copy_from_slice(key));
+                    turn::push(&mut found, Bytes::copy_from_slice(key));
                 } else if !key.starts_with(prefix) {
                     self.take_turn(CHANGE_WORK);
                 } else if !self.is_old() {

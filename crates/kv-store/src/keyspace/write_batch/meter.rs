@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use kv_protocol::command::stop::Stop;
+use kv_protocol::turn::Turn;
 use kv_values::clock::Clock;
 
 use super::WriteBatch;
@@ -29,15 +30,25 @@ pub(crate) const ELEMENT_WORK: usize = 4 * CHANGE_WORK;
 /// the frames. The default budget has room for those of a command.
 const PAYLOAD_COPIES: usize = 7;
 
-/// The work between two yields. It takes about a millisecond.
+/// The most work between two yields. It takes about a millisecond.
 const TURN_WORK: usize = 4 << 20;
+
+/// The work between two looks whether the [`Turn`] is over before that.
+const LOOK_WORK: usize = TURN_WORK / 32;
+
+/// The turns of all commands of a write batch.
+#[derive(Default)]
+pub(super) struct Turns {
+    current: Turn,
+    /// The work since the last look, and that of earlier looks towards [`TURN_WORK`].
+    new_work: Cell<usize>,
+    seen_work: Cell<usize>,
+    has_taken_one: Cell<bool>,
+}
 
 #[derive(Default)]
 pub(super) struct Meter {
     work: Cell<usize>,
-    /// Work since other fibers had their turn.
-    turn: Cell<usize>,
-    has_taken_turn: Cell<bool>,
     /// See [`WriteBatch::limit_time`].
     time_limit: Option<(Clock, Duration, Stop)>,
     /// The time of the first turn. So short commands read no clock.
@@ -66,11 +77,7 @@ impl WriteBatch<'_> {
     #[inline]
     pub fn restart_meter(&mut self) {
         self.set_held(0);
-        self.meter = Meter {
-            turn: self.meter.turn.clone(),
-            has_taken_turn: self.meter.has_taken_turn.clone(),
-            ..Meter::default()
-        };
+        self.meter = Meter::default();
     }
 
     /// The work so far.
@@ -107,23 +114,29 @@ impl WriteBatch<'_> {
     /// whose heartbeats must not wait.
     #[inline]
     pub(crate) fn take_turn(&self, work: usize) {
-        let turn = self.meter.turn.get().saturating_add(work);
-        self.meter.turn.set(if turn < TURN_WORK { turn } else { 0 });
-        if turn >= TURN_WORK {
-            self.end_turn();
+        let work = self.turns.new_work.get().saturating_add(work);
+        self.turns.new_work.set(work);
+        if work >= LOOK_WORK {
+            self.look_at_turn();
         }
     }
 
     #[cold]
-    fn end_turn(&self) {
-        self.meter.has_taken_turn.set(true);
+    fn look_at_turn(&self) {
+        let turns = &self.turns;
+        let work = turns.seen_work.take().saturating_add(turns.new_work.take());
+        if work < TURN_WORK {
+            turns.seen_work.set(work);
+            return turns.current.look();
+        }
+        turns.has_taken_one.set(true);
         self.check_time();
-        fiber_runtime::yield_now();
+        turns.current.pass();
     }
 
     /// Whether all its commands together have worked for a turn or longer.
     pub fn has_taken_turn(&self) -> bool {
-        self.meter.has_taken_turn.get()
+        self.turns.has_taken_one.get()
     }
 
     /// Stops the entry with `stop` at the first turn after it has worked for `limit`. Long loops

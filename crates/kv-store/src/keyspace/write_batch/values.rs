@@ -4,6 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use kv_protocol::command::edit::Edit;
 use kv_protocol::command::effect::Effect;
+use kv_protocol::turn;
 use kv_values::value::{Collection, Editor, Kind, Pace, Value, put_patch};
 
 use super::lookup::Source;
@@ -200,7 +201,8 @@ impl WriteBatch<'_> {
 
     /// Whether a key of the database `from` would be hidden in the database `to`.
     pub(crate) fn would_hide(&self, from: u8, to: u8) -> bool {
-        to == RESERVED_DATABASE && self.items(from).iter().any(|(key, _)| is_hidden(to, key))
+        to == RESERVED_DATABASE
+            && turn::paced(self.items(from).into_iter()).any(|(key, _)| is_hidden(to, &key))
     }
 
     /// Takes time for each key of both databases.
@@ -221,13 +223,15 @@ impl WriteBatch<'_> {
         let mut keys: Vec<Bytes> =
             self.unstored(database).map(|it| Bytes::copy_from_slice(it.key())).collect();
         self.contents.database(database).visit_stored(self.revision, false, |key, _, _| {
-            keys.push(Bytes::copy_from_slice(key));
+            turn::push(&mut keys, Bytes::copy_from_slice(key));
             true
         });
         let item = |key: Bytes| {
             self.count_work(CHANGE_WORK);
             self.get_from(database, &key).filter(|_| !is_hidden(database, &key)).map(|item| (key, item))
         };
-        keys.into_iter().filter_map(item).collect()
+        let mut items = Vec::with_capacity(keys.len());
+        items.extend(keys.into_iter().filter_map(item));
+        items
     }
 }

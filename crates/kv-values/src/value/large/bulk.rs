@@ -2,6 +2,7 @@
 //! tree. The result has the same records, bytes and sum as after one edit at a time.
 
 use kv_protocol::command::edit::Edit;
+use kv_protocol::turn;
 
 use super::expiry::{Expiry, share_of};
 use super::{Chain, Large, Share, hash, key, ordinal, sort_key};
@@ -29,7 +30,7 @@ impl<'a> Additions<'a> {
             Edit::Insert { rank, .. } => kind == Kind::List && rank == length,
             Edit::Delete { .. } | Edit::Remove { .. } => false,
         };
-        Edit::with_offsets(edits).enumerate().all(adds).then_some(Additions { kind, edits })
+        turn::paced(Edit::with_offsets(edits)).enumerate().all(adds).then_some(Additions { kind, edits })
     }
 
     /// `None` if it is stopped.
