@@ -1,5 +1,6 @@
 //! A million fibers: starts them, parks each on a channel of its own, wakes them all, joins them,
-//! and says what each phase took and what memory it needed.
+//! and says what each phase took and what memory it needed. The fibers have small stacks, which
+//! saves 2 KiB of page tables for each.
 //!
 //! ```text
 //! cargo run --release -p fiber-runtime --example million -- 1000000
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::oneshot;
-use fiber_runtime::{FiberBuilder, JoinHandle, Runtime, time};
+use fiber_runtime::{FiberBuilder, JoinHandle, Runtime, stacks, time};
 
 const HELP: &str = "\
 Starts COUNT fibers, each parked on a channel, wakes them all and joins them.
@@ -21,15 +22,17 @@ Usage: million [OPTIONS] [COUNT]
 
   COUNT             how many fibers (default 1000000)
   --workers N       worker threads (default: one for each CPU)
-  --stack KIB       stack of each fiber in KiB; only what is touched costs memory (default 16)
+  --stack KIB       stack of each fiber in KiB; only what is touched costs memory (default 16; a runtime has 1024)
   -h, --help        this text
 
 Memory is checked before the start: a fiber that waits needs about 5 KiB, most of it the one page of its stack that it
-has touched.";
+has touched. Before Linux 6.13, more than about 30,000 fibers need a higher vm.max_map_count, which is checked, too.";
 
 /// What a parked fiber needs at most, of memory, with its channel and its handles; measured, and
 /// rounded up.
 const BYTES_A_FIBER: u64 = 6 * 1024;
+/// Bytes of stack that one byte of page table covers.
+const STACK_A_TABLE_BYTE: u64 = 512;
 
 struct Arguments {
     count: usize,
@@ -79,26 +82,20 @@ fn available() -> Option<u64> {
     let group = read("/sys/fs/cgroup/memory.max")
         .zip(read("/sys/fs/cgroup/memory.current"))
         .map_or(u64::MAX, |(limit, used)| limit.saturating_sub(used));
-    let address_space = fs::read_to_string("/proc/self/limits")
-        .ok()
-        .and_then(|limits| {
-            let line = limits.lines().find(|line| line.starts_with("Max address space"))?;
-            line.split_whitespace().nth(3)?.parse::<u64>().ok()
-        })
-        .unwrap_or(u64::MAX);
-    Some(machine.min(group).min(address_space))
+    Some(machine.min(group))
 }
 
 /// Checks that the requested number of fibers fits into memory. The error says why not.
 fn check_memory(arguments: &Arguments) -> Result<(), String> {
-    let needed = (arguments.count as u64).saturating_mul(BYTES_A_FIBER);
+    let each = BYTES_A_FIBER + arguments.stack as u64 / STACK_A_TABLE_BYTE;
+    let needed = (arguments.count as u64).saturating_mul(each);
     match available() {
         Some(available) if needed > available => Err(format!(
             "{} fibers need about {} MiB, and {} MiB are available; about {} fibers would fit",
             arguments.count,
             needed >> 20,
             available >> 20,
-            available / BYTES_A_FIBER
+            available / each
         )),
         _ => Ok(()),
     }
@@ -108,6 +105,11 @@ fn check_memory(arguments: &Arguments) -> Result<(), String> {
 fn memory() -> (u64, usize) {
     let maps = fs::read_to_string("/proc/self/maps").map_or(0, |maps| maps.lines().count());
     (field("/proc/self/status", "VmRSS:").unwrap_or(0) * 1024, maps)
+}
+
+/// Bytes of page tables, which do not count as resident.
+fn page_tables() -> u64 {
+    field("/proc/self/status", "VmPTE:").unwrap_or(0) * 1024
 }
 
 /// One line of the table.
@@ -123,17 +125,19 @@ fn report(phase: &str, took: Duration, count: usize) {
 }
 
 fn run(arguments: &Arguments) -> Result<(), String> {
-    check_memory(arguments)?;
     let (count, stack) = (arguments.count, arguments.stack);
+    check_memory(arguments)?;
     let mut builder = Runtime::builder().name("million");
     if let Some(workers) = arguments.workers {
         builder = builder.workers(workers);
     }
     // SAFETY: no fiber waits while it uses a thread-local.
     let runtime = unsafe { builder.start() }.map_err(|error| format!("cannot start the runtime: {error}"))?;
+    stacks::check_room(count + 1).map_err(|error| format!("{count} fibers do not fit: {error}"))?;
     let limit = fs::read_to_string("/proc/sys/vm/max_map_count").unwrap_or_default();
     println!("{count} fibers on {} workers; vm.max_map_count is {}", runtime.workers(), limit.trim());
     let (before, _) = memory();
+    let tables_before = page_tables();
     report("begin", Duration::ZERO, count);
 
     runtime.block_on(|| {
@@ -154,21 +158,23 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         report("spawn", began.elapsed(), count);
 
         let began = Instant::now();
-        let mut last = (0, Instant::now());
-        while arrived.load(Ordering::Relaxed) < count {
+        let mut started = 0;
+        while started < count {
             time::sleep(Duration::from_millis(1));
-            let now = arrived.load(Ordering::Relaxed);
-            if now > last.0 {
-                last = (now, Instant::now());
-            } else if last.1.elapsed() > Duration::from_secs(5) {
-                // Without its value a fiber ends only when it got no stack.
-                let failed = fibers.into_iter().find(JoinHandle::is_finished).map(JoinHandle::join);
-                return Err(format!("{now} of {count} fibers started; of the others, one: {failed:?}"));
+            let earlier = std::mem::replace(&mut started, arrived.load(Ordering::Relaxed));
+            // Without its value a fiber ends only when it got no stack.
+            if started == earlier
+                && let Some(index) = fibers.iter().position(JoinHandle::is_finished)
+                && let Err(error) = fibers.swap_remove(index).join()
+            {
+                return Err(format!("{started} of {count} fibers started: {error}"));
             }
         }
         report("park", began.elapsed(), count);
         let (resident, _) = memory();
-        println!("         {} bytes resident a parked fiber", resident.saturating_sub(before) / count as u64);
+        let resident = resident.saturating_sub(before) / count as u64;
+        let tables = page_tables().saturating_sub(tables_before) / count as u64;
+        println!("         {resident} bytes resident a parked fiber, and {tables} of page tables");
 
         let began = Instant::now();
         for (number, sender) in senders.into_iter().enumerate() {

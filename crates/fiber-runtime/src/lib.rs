@@ -38,6 +38,7 @@
 //! - [`io_manager`]: descriptor events and timers with callbacks, for programs written for monsoon.
 //! - [`diagnostics`]: what every fiber does and where, which fiber holds a worker, how deep stacks
 //!   are used; [`trace`]: `tracing` spans that belong to fibers.
+//! - [`stacks`]: the size of stacks, and how many fibers can have one.
 //! - [`exposition`]: metrics as text, for people and for Prometheus.
 //! - [`cache`]: a prefetch for code without `unsafe`.
 //! - [`sim`]: the same runtime on virtual time, with simulated hosts and TCP, from a seed;
@@ -85,6 +86,7 @@ mod splitmix;
 pub mod soundness {}
 mod spawning;
 mod spin;
+pub mod stacks;
 pub mod sync;
 mod sys;
 #[cfg(test)]

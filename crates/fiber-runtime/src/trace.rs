@@ -40,18 +40,10 @@ use tracing_core::span::Current;
 
 use crate::engine::fiber::plain_calls::disabled;
 use crate::engine::fiber::spans::with_spans;
-
-/// Whether a subscriber hears the events of the calling thread.
 #[cfg(any(feature = "diagnostics", feature = "hook"))]
-pub(crate) fn has_subscriber() -> bool {
-    !tracing::dispatcher::get_default(|dispatch| dispatch.is::<tracing::subscriber::NoSubscriber>())
-}
-
-/// Runs `report` on a new thread, which is a real one in a simulation, too.
+pub(crate) use crate::engine::report::has_subscriber;
 #[cfg(feature = "hook")]
-pub(crate) fn report_on_thread(report: impl FnOnce() + Send + 'static) {
-    disabled(|| drop(std::thread::Builder::new().name("moon-report".to_owned()).spawn(report)));
-}
+pub(crate) use crate::engine::report::report_on_thread;
 
 /// A subscriber whose entered spans belong to fibers. See the [module's documentation](self).
 #[derive(Debug)]

@@ -54,9 +54,8 @@ impl BlockingClerk {
         credentials: Credentials,
     ) -> io::Result<BlockingClerk> {
         // The profile is that of the calling program, which a client library must not refuse.
-        // That program may also run unoptimised code, with its large frames, on these fibers.
         let builder = Runtime::builder().workers(1).name("clerk").allow_panic_abort(true);
-        let runtime = crate::runtime::start(builder.stack_size(256 << 10))?;
+        let runtime = crate::runtime::start(builder)?;
         let clerk = runtime.block_on(move || Clerk::with_credentials(endpoints, config, tls, credentials))?;
         Ok(BlockingClerk { clerk, runtime })
     }

@@ -121,7 +121,7 @@ fn in_runtime(test: impl FnOnce() + Send + 'static) {
 }
 
 fn in_simulation(test: impl FnOnce() + Send + 'static) {
-    Sim::new(1).hooks(false).stack_size(1 << 20).run(move || Host::new("both").spawn(test).join().unwrap());
+    Sim::new(1).hooks(false).run(move || Host::new("both").spawn(test).join().unwrap());
 }
 
 /// Runs `test` with a clerk of a server with these faults.

@@ -15,7 +15,7 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
             &["cpu", "metrics", "primitive", "random", "sys"],
             &["spin"],
             &["engine", "exposition"],
-            &["panic_hook", "profile", "signal", "time", "trace"],
+            &["panic_hook", "profile", "signal", "stacks", "time", "trace"],
             &["sync"],
             &["spawning"],
             &["diagnostics", "fs", "net"],

@@ -679,6 +679,6 @@ fn handshakes_fit_on_small_stacks() {
     let table = runtime.stack_usage();
     assert!(table.rows.iter().any(|row| row.name.starts_with("rpc connection")), "{table}");
     for row in &table.rows {
-        assert!(row.used <= 32 << 10, "half of the default, 64 KiB, is enough:\n{table}");
+        assert!(row.used <= 32 << 10, "half of a stack of 64 KiB is enough:\n{table}");
     }
 }

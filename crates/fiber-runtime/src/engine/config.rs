@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use crate::engine::stack;
 
-/// Bytes of stack a fiber gets by default, the guard page not counted. Unoptimised code
-/// needs more: frames are several times larger.
-pub(crate) const DEFAULT_STACK: usize = if cfg!(debug_assertions) { 256 * 1024 } else { 64 * 1024 };
+/// Bytes of stack a fiber gets by default, the guard not counted. It is the same in all profiles,
+/// so a program's tests meet the limit of its release. A page table of 4 KiB covers 2 MiB: with the
+/// 2 MiB of a thread, each fiber would have its own, and a parked one would take more than 8 KiB.
+pub(crate) const DEFAULT_STACK: usize = 1 << 20;
 
 /// More workers than this is a mistake.
 pub(crate) const MAX_WORKERS: usize = 1024;

@@ -17,6 +17,7 @@
 //!   progress.
 //! - [`host`], [`network`]: the machines of a simulation, and TCP between them.
 //! - [`config`]: the settings of a runtime. [`cache`]: hints for the processor.
+//! - [`report`]: the way from a worker to the log.
 #![cfg_attr(
     not(all(feature = "diagnostics", feature = "sim")),
     allow(dead_code, reason = "the engine is the same with and without the layers that use these parts")
@@ -31,6 +32,7 @@ pub(crate) mod host;
 pub(crate) mod lookups;
 pub(crate) mod network;
 pub(crate) mod reactor;
+pub(crate) mod report;
 pub(crate) mod scheduler;
 pub(crate) mod stack;
 pub(crate) mod timer;

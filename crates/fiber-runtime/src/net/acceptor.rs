@@ -15,10 +15,13 @@ use super::{TcpListener, TcpStream, UnixListener, UnixStream};
 use crate::engine::fiber::Cancelled;
 use crate::spawning::FiberBuilder;
 use crate::sync::Semaphore;
-use crate::time;
+use crate::{stacks, time};
 
 /// Connections that an [`Acceptor`] serves at the same time by default.
 const DEFAULT_MAX_CONNECTIONS: usize = 100_000;
+
+/// The percentage of [`stacks`] that connections leave to the other fibers of the program.
+const STACK_RESERVE: u8 = 4;
 
 /// The first pause when the system has no more to give; each that follows without a success is
 /// twice as long.
@@ -118,7 +121,8 @@ impl<L: Listener> Acceptor<L> {
     ///
     /// When the process or the system has no more descriptors or memory (`EMFILE`, `ENFILE`,
     /// `ENOBUFS`, `ENOMEM`), accepting pauses, for 5 ms at first and for half a second at most,
-    /// until it succeeds again. The connections wait in the kernel's queue meanwhile.
+    /// until it succeeds again. The connections wait in the kernel's queue meanwhile. They also
+    /// wait while few [`stacks`] are left.
     ///
     /// # Errors
     /// The calling fiber was cancelled, the listener's deadline has passed, or its descriptor was
@@ -137,6 +141,9 @@ impl<L: Listener> Acceptor<L> {
                     if pause > FIRST_PAUSE {
                         tracing::info!(name = %self.name, "accepting connections again");
                         pause = FIRST_PAUSE;
+                    }
+                    while stacks::check_reserve(STACK_RESERVE).is_err() {
+                        time::sleep(LONGEST_PAUSE);
                     }
                     let handler = Arc::clone(&handler);
                     let builder = FiberBuilder::new().name(self.name.clone()).balanced();

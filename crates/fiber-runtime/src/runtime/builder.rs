@@ -57,9 +57,9 @@ impl Builder {
         self
     }
 
-    /// Bytes of stack a fiber gets, the guard page not counted, rounded up to a power of two
-    /// between 16 KiB and 64 MiB. Default: 64 KiB, in unoptimised builds 256 KiB. Only what is
-    /// touched costs memory.
+    /// Bytes of stack a fiber gets, the guard not counted, rounded up to a power of two between
+    /// 16 KiB and 64 MiB. Default: 1 MiB. Only what is touched costs memory: see
+    /// [`stacks`](crate::stacks).
     pub fn stack_size(mut self, bytes: usize) -> Self {
         self.config.stack_class = stack::class_of(bytes);
         self
@@ -102,7 +102,8 @@ impl Builder {
 
     /// Whether to measure how deep fibers use their stacks, for
     /// [`Handle::stack_usage`](crate::Handle::stack_usage). Default: no. It makes the end of each
-    /// fiber cost some microseconds more; see [`diagnostics`](crate::diagnostics#stack-sizes).
+    /// fiber cost about 60 µs for each MiB of its stack; see
+    /// [`diagnostics`](crate::diagnostics#stack-sizes).
     #[cfg(feature = "diagnostics")]
     pub fn stack_probe(mut self, probe: bool) -> Self {
         self.config.stack_probe = probe;

@@ -16,7 +16,7 @@ use crate::engine::scheduler::worker::Worker;
 /// ```
 /// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
 /// # runtime.block_on(|| {
-/// let handle = fiber_runtime::FiberBuilder::new().name("parser").stack_size(256 * 1024).spawn(|| 6 * 7);
+/// let handle = fiber_runtime::FiberBuilder::new().name("parser").stack_size(8 << 20).spawn(|| 6 * 7);
 /// assert_eq!(handle.fiber().name(), Some("parser"));
 /// assert_eq!(handle.join().unwrap(), 42);
 /// # });
@@ -43,8 +43,8 @@ impl FiberBuilder {
         self
     }
 
-    /// Bytes of stack, the guard page not counted; rounded up to a power of two between 16 KiB and
-    /// 64 MiB. Only what is touched costs memory.
+    /// Bytes of stack, the guard not counted; rounded up to a power of two between 16 KiB and
+    /// 64 MiB. Only what is touched costs memory: see [`stacks`](crate::stacks).
     pub fn stack_size(mut self, bytes: usize) -> Self {
         self.options.stack_size = Some(bytes);
         self

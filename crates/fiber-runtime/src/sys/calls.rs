@@ -453,6 +453,15 @@ pub(crate) fn map_reserve(length: usize) -> io::Result<usize> {
     check(unsafe { syscall6(libc::SYS_mmap, 0, length, protection, flags, usize::MAX, 0) })
 }
 
+/// `munmap(2)`
+///
+/// # Safety
+/// Nothing uses `[address, address + length)` any more.
+pub(crate) unsafe fn unmap(address: usize, length: usize) -> io::Result<()> {
+    // SAFETY: the caller's promise.
+    check(unsafe { syscall6(libc::SYS_munmap, address, length, 0, 0, 0, 0) }).map(drop)
+}
+
 /// `madvise(2)`
 ///
 /// # Safety
@@ -461,6 +470,20 @@ pub(crate) fn map_reserve(length: usize) -> io::Result<usize> {
 pub(crate) unsafe fn madvise(address: usize, length: usize, advice: i32) -> io::Result<()> {
     // SAFETY: the caller's promise.
     check(unsafe { syscall6(libc::SYS_madvise, address, length, advice as usize, 0, 0, 0) }).map(drop)
+}
+
+/// `process_madvise(2)` for this process, Linux 6.15. Returns whether all `ranges` got the advice.
+///
+/// # Safety
+/// As for [`madvise`], for each range.
+pub(crate) unsafe fn madvise_all(ranges: &[libc::iovec], advice: i32) -> bool {
+    const PIDFD_SELF: isize = -10_000;
+    let (list, count) = (ranges.as_ptr() as usize, ranges.len());
+    // SAFETY: the caller's promise; the kernel only reads the list.
+    let advised = unsafe {
+        syscall6(libc::SYS_process_madvise, PIDFD_SELF as usize, list, count, advice as usize, 0, 0)
+    };
+    check(advised).is_ok_and(|bytes| bytes == ranges.iter().map(|range| range.iov_len).sum())
 }
 
 /// Makes `[address, address + length)` inaccessible.

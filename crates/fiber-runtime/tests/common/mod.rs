@@ -7,6 +7,8 @@ pub(crate) mod beside;
 
 pub(crate) mod child;
 
+pub(crate) mod older_kernel;
+
 pub(crate) mod waits;
 
 pub(crate) mod storm;

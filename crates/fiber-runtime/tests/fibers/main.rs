@@ -24,5 +24,6 @@ mod shutdown;
 mod soundness;
 mod spawn;
 mod spawn_from_threads;
+mod stacks;
 mod steal;
 mod sync;

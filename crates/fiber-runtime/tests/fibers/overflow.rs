@@ -169,7 +169,7 @@ fn a_handler_that_was_there_before_gets_other_faults() {
 }
 
 #[test]
-fn a_panic_with_backtrace_fits_the_default_stack_of_release_builds() {
+fn a_panic_with_backtrace_fits_a_stack_of_64_kib() {
     if is_child() {
         let error = small(1).block_on(|| spawn(|| panic!("with backtrace")).join()).unwrap_err();
         assert_eq!(error.message(), Some("with backtrace"));

@@ -58,7 +58,7 @@ fn load(server: Slow) -> (bool, Duration) {
         let result = clerk.repeat_until_done(&vec![program; 100]);
         (result.is_ok(), time::now() - began)
     };
-    Sim::new(1).hooks(false).stack_size(1 << 20).run(|| Host::new("both").spawn(body).join().unwrap())
+    Sim::new(1).hooks(false).run(|| Host::new("both").spawn(body).join().unwrap())
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn send(line: &'static str, error: Option<Error>) -> (bool, usize) {
         let program = Program::Single(Call { database: 0, words: line.split(' ').map(Into::into).collect() });
         (clerk.repeat_until_done(&[program]).is_ok(), calls.load(Ordering::Relaxed))
     };
-    Sim::new(1).hooks(false).stack_size(1 << 20).run(|| Host::new("both").spawn(body).join().unwrap())
+    Sim::new(1).hooks(false).run(|| Host::new("both").spawn(body).join().unwrap())
 }
 
 #[test]

@@ -68,7 +68,7 @@ fn address(host: &Host) -> SocketAddr {
 /// Runs `test` with the near node, and returns the trace. A read takes 42 ms there, 60 ms at
 /// another follower, and 80 ms at the leader.
 fn with_cluster(test: impl FnOnce(&Clerk, &Node) + Send + 'static) -> u64 {
-    let sim = Sim::new(1).hooks(false).stack_size(1 << 20);
+    let sim = Sim::new(1).hooks(false);
     sim.run(|| {
         let client = Host::new("client");
         let leader = Host::new("leader");

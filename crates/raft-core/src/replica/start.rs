@@ -38,8 +38,9 @@ use super::{APPLY_WORKER, MANY_WORKERS, WORKER};
 /// with the owner.
 const MAX_QUEUED_JOBS: usize = 1024;
 
-/// Stack size of the fibers that run the core and the application's state machine.
-const STACK_BYTES: usize = 256 << 10;
+/// Stack size of the fibers that run the core and the application's state machine. They are few, so
+/// they have as much as a thread, whatever the runtime gives to others.
+const STACK_BYTES: usize = 2 << 20;
 
 /// Where the apply fiber runs.
 #[derive(Clone, Copy)]

@@ -14,6 +14,10 @@ pub(crate) const fn slot_size(_class: u8) -> usize {
     65 << 20
 }
 
+pub(crate) const fn stack_size(class: u8) -> usize {
+    slot_size(class)
+}
+
 /// As shipped, a value without a destructor.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FiberStack(pub(crate) usize);
@@ -47,6 +51,18 @@ pub(crate) mod arena {
 
     pub(crate) fn carve(_class: u8) -> io::Result<FiberStack> {
         Ok(FiberStack(CARVED.replace(CARVED.get() + 1)))
+    }
+
+    pub(crate) fn may_batch() -> bool {
+        false
+    }
+
+    pub(crate) fn carve_batch(_class: u8, _into: &mut Vec<FiberStack>) -> bool {
+        unreachable!("there are no batches");
+    }
+
+    pub(crate) fn release(_stack: FiberStack) {
+        unreachable!("there is always a new stack");
     }
 }
 

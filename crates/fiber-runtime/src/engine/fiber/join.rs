@@ -20,7 +20,8 @@ pub(crate) use word::{Completed, JoinWord};
 
 /// Why a fiber has no result.
 pub enum JoinError {
-    /// It panicked; the payload is what `std::panic::catch_unwind` would have given.
+    /// It panicked; the payload is what `std::panic::catch_unwind` would have given. A fiber that
+    /// has got [no stack](crate::stacks) ends like this, too, with the cause as its message.
     Panicked(Box<dyn Any + Send + 'static>),
     /// It was cancelled: through its handle, its group, or because its runtime stopped.
     Cancelled,

@@ -24,7 +24,7 @@ impl Worker {
         counters.runnable.set(runnable as u64);
         counters.parked.set(self.alive.borrow().len().saturating_sub(runnable) as u64);
         counters.pending_timers.set(self.timers.borrow().armed() as u64);
-        counters.stacks.set(self.stacks.borrow().len() as u64);
+        counters.stacks.set(self.cached_stacks() as u64);
     }
 
     /// Whether the next run is to be timed. Asked after each look around.

@@ -19,6 +19,7 @@ use super::worker::Worker;
 use crate::engine::cache::fetch;
 use crate::engine::fiber::header::{FiberCoroutine, Header, Phase, Suspend};
 use crate::engine::fiber::{Completed, content};
+use crate::engine::stack::shortage::Reporter;
 
 /// Resumes between two looks around, at most.
 pub(super) const MAX_INTERVAL: u32 = 61;
@@ -192,11 +193,7 @@ impl Worker {
         let stack = match stack {
             Ok(stack) => stack,
             Err(error) => {
-                let message = format!("no stack for fiber {}: {error}", header.describe());
-                // SAFETY: the fiber has not started and is ours alone.
-                unsafe { content::abandon(fiber, Some(Box::new(message))) };
-                self.complete(fiber);
-                self.forget(fiber);
+                self.end_without_stack(fiber, &error);
                 return false;
             }
         };
@@ -222,6 +219,21 @@ impl Worker {
         header.home.store(std::ptr::from_ref(self.port()).cast_mut(), std::sync::atomic::Ordering::Relaxed);
         header.tokens.set(header.tokens.get().union(header.wake.start()));
         true
+    }
+
+    /// Reports an un-started fiber that has got no stack, and ends it with that error.
+    #[cold]
+    #[inline(never)]
+    fn end_without_stack(&self, fiber: NonNull<Header>, error: &std::io::Error) {
+        static FAILURES: Reporter = Reporter::new();
+        // SAFETY: as in `resume`.
+        let header = unsafe { fiber.as_ref() };
+        let message = format!("no stack for fiber {}: {error}", header.describe());
+        FAILURES.report(&message);
+        // SAFETY: the fiber has not started and is ours alone.
+        unsafe { content::abandon(fiber, Some(Box::new(message))) };
+        self.complete(fiber);
+        self.forget(fiber);
     }
 
     /// The fiber's result is stored: drops its locals, wakes its waiter, or drops it if there will

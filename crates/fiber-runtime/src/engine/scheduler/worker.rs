@@ -382,9 +382,15 @@ impl Worker {
         self.alarm.set(self.alarm.get().min(alarm));
     }
 
+    /// How many stacks the worker keeps for its next fibers.
+    pub(crate) fn cached_stacks(&self) -> usize {
+        self.stacks.borrow().len()
+    }
+
     /// Gives some memory back that was not used of late; true: there was some, and there may be
     /// more. If there will be some later, the worker wakes up for it.
     pub(super) fn trim_stacks(&self) -> bool {
+        self.stacks.borrow_mut().shrink();
         match crate::engine::stack::trim(STACK_REST) {
             Trimmed::Nothing => false,
             Trimmed::Later(after) => {

@@ -1,14 +1,15 @@
 //! The reserved mappings that slots are cut from.
 //!
-//! The process has one list of chunks for each size class, and never unmaps them: there is enough
-//! address space. A slot stays a slot for ever. So runtimes and simulations can exchange stacks
-//! without further records.
+//! The process has one list of chunks for each size class. A slot stays a slot until another class
+//! needs its address space or its mappings. So runtimes and simulations can exchange stacks without
+//! further records.
 
 use std::io;
 use std::num::NonZeroUsize;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::{CLASSES, FiberStack, guard_size, slot_size};
+use super::{CLASSES, FiberStack, PAGE, guard_size, guards, limits, slot_size};
 use crate::spin::Spin;
 use crate::sys;
 
@@ -17,8 +18,12 @@ const CHUNK_SLOTS: usize = 256;
 const MIN_CHUNK: usize = 64 << 20;
 const MAX_CHUNK: usize = 128 << 20;
 
-/// `MADV_GUARD_INSTALL`, Linux 6.13; not yet in libc.
-const MADV_GUARD_INSTALL: i32 = 102;
+/// Under a limit of address space, stacks leave one byte free for each `SPARE_SHARE` that they
+/// have. The rest of the program would abort at its next allocation otherwise.
+const SPARE_SHARE: usize = 4;
+
+/// Slots that [`carve_batch`] cuts at most.
+const BATCH: usize = 16;
 
 /// The unused rest of the newest chunk of a class.
 #[derive(Clone, Copy)]
@@ -29,88 +34,114 @@ struct Chunk {
 
 static CHUNKS: Spin<[Chunk; CLASSES]> = Spin::new([Chunk { next: 0, end: 0 }; CLASSES]);
 
-/// Whether guards are markers: unknown, yes, no.
-static GUARD_KIND: AtomicU8 = AtomicU8::new(GUARD_UNKNOWN);
-const GUARD_UNKNOWN: u8 = 0;
-const GUARD_MARKER: u8 = 1;
-const GUARD_MPROTECT: u8 = 2;
+/// Bytes of all chunks. Relaxed: a count that guards nothing.
+static RESERVED: AtomicUsize = AtomicUsize::new(0);
 
-/// Cuts a new slot and guards it. Fails when the kernel refuses address space or, with `mprotect`
-/// guards, another map.
+/// Cuts a new slot and guards it. Fails without address space for the slot, or without mappings for
+/// its guard.
 pub(super) fn carve(class: u8) -> io::Result<FiberStack> {
-    let slot = slot_size(class);
-    let low = loop {
-        if let Some(low) = take(class, slot) {
-            break low;
-        }
-        // Mapping is a system call, so it happens outside the lock. Two threads may both map; the
-        // later chunk wins and the rest of the other is never used: address space, not memory.
-        let (start, length) =
-            reserve((slot * CHUNK_SLOTS).clamp(MIN_CHUNK, MAX_CHUNK).next_multiple_of(slot), slot)?;
-        // Huge pages would make one touched byte cost 2 MiB. Kernels without them answer EINVAL,
-        // which is as good. SAFETY: the range was mapped just now and is not used yet; the advice
-        // changes neither contents nor access.
-        let _ = unsafe { sys::madvise(start, length, libc::MADV_NOHUGEPAGE) };
-        CHUNKS.lock(|chunks| chunks[usize::from(class)] = Chunk { next: start, end: start + length });
-    };
-    install_guard(low, guard_size(class))?;
-    Ok(FiberStack::new(NonZeroUsize::new(low).expect("mmap does not return zero"), class, low / slot))
+    // SAFETY: each slot is cut once, and is larger than its guard.
+    let low = unsafe { guards::install(guard_size(class), || cut(class)) }?;
+    Ok(stack_at(low, class))
 }
 
-/// Reserves `length` bytes, or the largest part of that which the process may still have, which is
-/// at least one slot: a limit on address space should stop the fiber that does not fit, and none
-/// before.
-fn reserve(mut length: usize, slot: usize) -> io::Result<(usize, usize)> {
-    loop {
-        match sys::map_reserve(length) {
-            Ok(start) => return Ok((start, length)),
-            Err(error) if length / 2 < slot => return Err(error),
-            Err(_) => length /= 2,
+/// Adds a few new stacks to `into`, if the newest chunk has slots left. Two system calls install
+/// all their guards and first pages, which is a third faster than a call and a page fault for each.
+/// Returns false if the kernel does not allow that.
+pub(super) fn carve_batch(class: u8, into: &mut Vec<FiberStack>) -> bool {
+    let slot = slot_size(class);
+    let lows = take(class, BATCH).step_by(slot);
+    let parts = |offset: usize, iov_len| -> Vec<libc::iovec> {
+        lows.clone().map(|low| libc::iovec { iov_base: (low + offset) as *mut _, iov_len }).collect()
+    };
+    // SAFETY: each slot is cut once, and is larger than its guard. A page that is populated reads
+    // as it did before.
+    unsafe {
+        if !guards::install_all(&parts(0, guard_size(class))) {
+            let guarded = lows.map_while(|low| guards::install(guard_size(class), || Ok(low)).ok());
+            into.extend(guarded.map(|low| stack_at(low, class)));
+            return false;
         }
+        sys::madvise_all(&parts(slot - PAGE, PAGE), libc::MADV_POPULATE_WRITE);
+    }
+    into.extend(lows.rev().map(|low| stack_at(low, class)));
+    true
+}
+
+/// Whether this thread may try [`carve_batch`].
+pub(super) fn may_batch() -> bool {
+    guards::are_markers() && limits::is_unfiltered()
+}
+
+fn stack_at(low: usize, class: u8) -> FiberStack {
+    FiberStack::new(NonZeroUsize::new(low).expect("mmap does not return zero"), class, low / slot_size(class))
+}
+
+/// Gives the address space and the mappings of an unused stack back to the kernel.
+pub(super) fn release(stack: FiberStack) {
+    // SAFETY: the slot belongs to this value alone. If the call fails, the slot stays unused.
+    if unsafe { sys::unmap(stack.low(), stack.size()) }.is_ok() {
+        RESERVED.fetch_sub(stack.size(), Ordering::Relaxed);
+        guards::forget();
     }
 }
 
-fn take(class: u8, slot: usize) -> Option<usize> {
+/// Returns the address of a new slot.
+fn cut(class: u8) -> io::Result<usize> {
+    if let Some(low) = take(class, 1).next() {
+        return Ok(low);
+    }
+    // Mapping is a system call, so it happens outside the lock.
+    let new = reserve(class)?;
+    let rest = Chunk { next: new.next + slot_size(class), ..new };
+    let old = CHUNKS.lock(|chunks| std::mem::replace(&mut chunks[usize::from(class)], rest));
+    // Another thread may have mapped a chunk meanwhile.
+    // SAFETY: no slot was cut from this rest, and none will be.
+    if old.next < old.end && unsafe { sys::unmap(old.next, old.end - old.next) }.is_ok() {
+        RESERVED.fetch_sub(old.end - old.next, Ordering::Relaxed);
+    }
+    Ok(new.next)
+}
+
+/// Returns the addresses of up to `slots` slots from the newest chunk.
+fn take(class: u8, slots: usize) -> Range<usize> {
     CHUNKS.lock(|chunks| {
         let chunk = &mut chunks[usize::from(class)];
-        (chunk.end - chunk.next >= slot).then(|| {
-            let low = chunk.next;
-            chunk.next += slot;
-            low
-        })
+        let taken = chunk.next..chunk.end.min(chunk.next + slots * slot_size(class));
+        chunk.next = taken.end;
+        taken
     })
 }
 
-/// Whether the kernel takes guard markers. Known once a slot has been cut.
-#[cfg(test)]
-pub(super) fn guards_are_markers() -> bool {
-    GUARD_KIND.load(Ordering::Relaxed) == GUARD_MARKER
-}
-
-fn install_guard(low: usize, length: usize) -> io::Result<()> {
-    // Relaxed: the value is a hint about the kernel; every thread that finds it unknown finds out
-    // for itself.
-    if GUARD_KIND.load(Ordering::Relaxed) != GUARD_MPROTECT {
-        // SAFETY: the range is the low end of a slot that `carve` holds and that is unused.
-        match unsafe { sys::madvise(low, length, MADV_GUARD_INSTALL) } {
-            Ok(()) => {
-                GUARD_KIND.store(GUARD_MARKER, Ordering::Relaxed);
-                return Ok(());
-            }
-            Err(error) if error.raw_os_error() != Some(libc::EINVAL) => return Err(error),
-            Err(_) => GUARD_KIND.store(GUARD_MPROTECT, Ordering::Relaxed),
+/// Maps a chunk of one or more slots. Near a limit it is small, so that other classes have room.
+fn reserve(class: u8) -> io::Result<Chunk> {
+    let slot = slot_size(class);
+    let shortage = |cause: String| {
+        let message = format!("{cause}; raise the limit, or choose a smaller stack_size");
+        io::Error::new(io::ErrorKind::OutOfMemory, message)
+    };
+    let mut slots = (slot * CHUNK_SLOTS).clamp(MIN_CHUNK, MAX_CHUNK).div_ceil(slot);
+    if let Some((free, limit)) = limits::free_address_space() {
+        let fitting = free.saturating_sub(RESERVED.load(Ordering::Relaxed) / SPARE_SHARE) / slot;
+        if fitting == 0 {
+            return Err(shortage(format!("{limit} has no room for another stack")));
         }
+        slots = slots.min(fitting.div_ceil(8));
     }
-    // SAFETY: as above.
-    unsafe { sys::protect_none(low, length) }
-}
-
-/// Lets the kernel merge a leaked slot with its neighbours. A guard made by `mprotect` costs two
-/// mappings, and their number is limited.
-///
-/// # Safety
-/// The range is the guard of a stack on which nothing runs again.
-pub(crate) unsafe fn remove_guard(low: usize, length: usize) {
-    // SAFETY: the caller's promise. If the call fails, the guard stays.
-    let _ = unsafe { sys::unprotect(low, length) };
+    let start = loop {
+        match sys::map_reserve(slots * slot) {
+            Ok(start) => break start,
+            Err(_) if slots > 1 => slots /= 2,
+            Err(error) => {
+                return Err(shortage(format!("{error}: address space or vm.max_map_count is used up")));
+            }
+        }
+    };
+    let length = slots * slot;
+    RESERVED.fetch_add(length, Ordering::Relaxed);
+    // Huge pages would make one touched byte cost 2 MiB. Kernels without them answer EINVAL, which
+    // is as good. SAFETY: the range was mapped just now and is not used yet; the advice changes
+    // neither contents nor access.
+    let _ = unsafe { sys::madvise(start, length, libc::MADV_NOHUGEPAGE) };
+    Ok(Chunk { next: start, end: start + length })
 }

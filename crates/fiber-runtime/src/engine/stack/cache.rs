@@ -6,23 +6,27 @@
 //! `MADV_DONTNEED`, which keeps the guard markers. Workers do that before they sleep ([`trim`]),
 //! and only with stacks that were not used for a while. Otherwise repeated bursts would cost a
 //! system call and a page fault for each stack every time.
+//!
+//! A fiber may have touched all of its stack, so both limits for idle memory count whole stacks.
 
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use super::{CLASSES, FiberStack, arena, slot_size};
+use super::{CLASSES, FiberStack, arena, slot_size, stack_size};
 use crate::spin::StaticLock;
 use crate::sys;
 
 /// Stacks of one class a worker keeps before it gives a batch away.
 const LOCAL_MAX: usize = if cfg!(fiber_model) { 2 } else { 128 };
+/// Bytes of stacks of one class that a worker keeps while it sleeps. The depot gets the others.
+const IDLE_BUDGET: usize = 32 << 20;
 /// Stacks moved between worker and depot at a time.
 const BATCH: usize = if cfg!(fiber_model) { 1 } else { 64 };
 /// Bytes of slots, over all classes, that the depot keeps possibly resident while workers have time
-/// to empty them. Most stacks have touched a page or two of their slot, so what is resident is
-/// usually a tenth of it.
+/// to empty them. Most stacks have touched a page or two of their slot, so much less is
+/// usually resident.
 const RESIDENT_BUDGET: usize = 64 << 20;
 /// Stacks that [`trim`] empties at a time.
 const TRIM: usize = if cfg!(fiber_model) { 1 } else { 16 };
@@ -32,11 +36,15 @@ pub(crate) struct StackCache {
     free: [Vec<FiberStack>; CLASSES],
     /// The runtime measures how deep stacks are used: all in `free` are zeroed.
     probed: bool,
+    /// How often the worker has found no stack in the depot, up to [`LOCAL_MAX`].
+    misses: usize,
+    /// Whether it gets new stacks in batches. A worker with few fibers would not use them.
+    batches: bool,
 }
 
 impl StackCache {
     pub(crate) const fn new(probed: bool) -> Self {
-        StackCache { free: [const { Vec::new() }; CLASSES], probed }
+        StackCache { free: [const { Vec::new() }; CLASSES], probed, misses: 0, batches: false }
     }
 
     /// How many stacks are at hand.
@@ -62,9 +70,24 @@ impl StackCache {
         if self.probed {
             local.iter().for_each(empty);
         }
-        match local.pop() {
-            Some(stack) => Ok(stack),
-            None => arena::carve(class),
+        if local.is_empty() && self.batches {
+            self.batches = arena::carve_batch(class, local);
+        }
+        if let Some(stack) = local.pop() {
+            return Ok(stack);
+        }
+        if self.misses < LOCAL_MAX {
+            self.misses += 1;
+            self.batches = self.misses == LOCAL_MAX && arena::may_batch();
+        }
+        loop {
+            let error = match arena::carve(class) {
+                Ok(stack) => return Ok(stack),
+                Err(error) => error,
+            };
+            // Unused stacks of other classes hold address space and mappings.
+            let other = DEPOT.lock(Depot::pop).or_else(|| self.free.iter_mut().find_map(Vec::pop));
+            arena::release(other.ok_or(error)?);
         }
     }
 
@@ -76,6 +99,18 @@ impl StackCache {
         local.push(stack);
         if local.len() > LOCAL_MAX {
             self.spill(class, BATCH);
+        }
+    }
+
+    /// Moves what exceeds [`IDLE_BUDGET`] to the depot, where [`trim`] finds it.
+    #[inline]
+    pub(crate) fn shrink(&mut self) {
+        for class in 0..CLASSES as u8 {
+            let kept = IDLE_BUDGET / stack_size(class);
+            let cached = self.free[usize::from(class)].len();
+            if kept < LOCAL_MAX && cached > kept {
+                self.spill(class, cached - kept);
+            }
         }
     }
 
@@ -100,6 +135,11 @@ impl Drop for StackCache {
         }
         while trim(Duration::ZERO) == Trimmed::Some {}
     }
+}
+
+/// Returns the number of stacks in the depot.
+pub(crate) fn in_depot() -> usize {
+    DEPOT.lock(|depot| (0..CLASSES).map(|class| depot.warm[class].len() + depot.cold[class].len()).sum())
 }
 
 /// The result of [`trim`].
@@ -176,6 +216,15 @@ static DEPOT: StaticLock<Depot> = StaticLock::new(Depot {
 static WARM_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 impl Depot {
+    /// Removes a stack of any class, an emptied one first.
+    fn pop(&mut self) -> Option<FiberStack> {
+        self.cold.iter_mut().find_map(Vec::pop).or_else(|| {
+            let Resting { stack, .. } = self.warm.iter_mut().find_map(VecDeque::pop_front)?;
+            WARM_BYTES.fetch_sub(stack.size(), Ordering::Relaxed);
+            Some(stack)
+        })
+    }
+
     /// Moves a batch to `into`, warm ones first. Returns how many of them are warm.
     fn take(&mut self, class: u8, into: &mut Vec<FiberStack>) -> usize {
         let warm = &mut self.warm[usize::from(class)];

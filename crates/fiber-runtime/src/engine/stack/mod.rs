@@ -21,31 +21,30 @@
 //! each page of a guard costs eight bytes of page table.
 //!
 //! Slots are cut from large reserved mappings ([`arena`]); nothing is committed until it is
-//! touched. The guard is a marker in the page table (`MADV_GUARD_INSTALL`, Linux 6.13) that does
-//! not split the mapping, so a million guarded stacks fit under the default `vm.max_map_count`;
-//! older kernels get `mprotect`. The *colour* moves the top of each stack by a few cache lines:
+//! touched. [`guards`] installs the guard, within the kernel's [`limits`], and [`shortage`] reports
+//! a fiber that gets no stack. The *colour* moves the top of each stack by a few cache lines:
 //! without it the hot ends of all stacks would compete for the same cache sets.
 //!
 //! A finished fiber's stack goes to its worker's cache and from there to a shared depot
 //! ([`cache`]); beyond a budget of resident memory workers with nothing else to do give the pages
 //! back to the kernel and keep the guarded range.
-//!
-//! The default size is 64 KiB in release builds and 256 KiB in debug builds, because unoptimised
-//! frames are several times larger.
 
 mod arena;
 mod cache;
 #[cfg(feature = "hook")]
 pub(crate) mod frames;
+pub(crate) mod guards;
+mod limits;
 pub(crate) mod marks;
 pub(crate) mod overflow;
 #[cfg(any(feature = "diagnostics", feature = "hook"))]
 pub(crate) mod registers;
+pub(crate) mod shortage;
 
 use std::num::NonZeroUsize;
 
-pub(crate) use arena::remove_guard;
-pub(crate) use cache::{StackCache, Trimmed, trim};
+pub(crate) use cache::{StackCache, Trimmed, in_depot, trim};
+pub(crate) use guards::remove_guard;
 
 /// The smallest stack.
 pub(crate) const MIN_STACK: usize = 16 * 1024;

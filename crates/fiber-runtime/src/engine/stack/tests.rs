@@ -1,5 +1,7 @@
 //! Reuse, guards, budget. The report of an overflow is in `tests/fibers/overflow.rs`.
 
+use std::os::fd::AsRawFd;
+
 use corosensei::stack::Stack;
 
 use super::*;
@@ -43,6 +45,22 @@ fn stacks_do_not_overlap() {
 }
 
 #[test]
+fn each_of_many_new_stacks_has_its_whole_guard() {
+    let (_reader, writer) = crate::sys::pipe().unwrap();
+    // SAFETY: the kernel reads one byte, or answers that it cannot.
+    let is_readable =
+        |address: usize| unsafe { crate::sys::write_raw(writer.as_raw_fd(), address as _, 1) } == 1;
+    let mut cache = StackCache::new(false);
+    let stacks: Vec<FiberStack> = (0..400).map(|_| cache.take(class_of(4 << 20)).unwrap()).collect();
+    for stack in stacks {
+        let guard = stack.guard();
+        assert_eq!(guard.len(), LARGE_GUARD);
+        assert!(is_readable(guard.end) && !guard.step_by(PAGE).any(is_readable), "{stack:?}");
+        cache.give(stack);
+    }
+}
+
+#[test]
 fn tops_of_stacks_differ_in_colour() {
     let mut cache = StackCache::new(false);
     let stacks: Vec<FiberStack> = (0..64).map(|_| cache.take(class_of(64 << 10)).unwrap()).collect();
@@ -63,7 +81,7 @@ fn many_guarded_stacks_take_few_maps() {
     let added = maps().saturating_sub(before);
     // With guard markers one map a chunk of 512 stacks, with mprotect two a stack. Other tests run
     // at the same time.
-    if arena::guards_are_markers() {
+    if guards::are_markers() {
         assert!(added < 2000, "{added} maps for 4000 stacks");
     } else {
         assert!(added >= 4000, "{added} maps for 4000 stacks guarded by mprotect");
