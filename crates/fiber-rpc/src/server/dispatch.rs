@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
-use fiber_runtime::{FiberBuilder, time, with_deadline};
+use fiber_runtime::{FiberBuilder, stacks, time, with_deadline};
 
 use super::Shared;
 use super::around::around;
@@ -23,6 +23,9 @@ use crate::reflection::MethodKind;
 use crate::service::cancellation::Cancellation;
 use crate::service::{CallContext, Dispatch, Service, streams};
 use crate::status::{Code, Status};
+
+/// The percentage of [`stacks`] that calls leave to the other fibers of the program.
+const STACK_RESERVE: u8 = 2;
 
 /// A call that has been admitted to run in a fiber of its own.
 ///
@@ -293,6 +296,11 @@ impl Call {
             Some(stream) => streaming(&self.shared, &*job.service, &mut cx, method, stream),
         };
         let result = match deadline {
+            // Checked here, because a fiber takes its stack when it starts.
+            _ if stacks::check_reserve(STACK_RESERVE).is_err() => {
+                self.shared.counters.overloaded.fetch_add(1, Ordering::Relaxed);
+                Err(overloaded("no stacks for more calls"))
+            }
             None => invoke(),
             Some(deadline) => with_deadline(deadline, invoke).unwrap_or_else(|_| Err(deadline_passed())),
         };

@@ -15,7 +15,8 @@ use crate::handshake::Windows;
 /// one. When many calls wait for their start, the peers take turns.
 ///
 /// A call that is refused at a limit fails as overloaded, and is certainly not executed: it is safe
-/// to retry.
+/// to retry. Connections and calls are also refused while few [stacks](fiber_runtime::stacks) are
+/// left.
 #[derive(Clone, Debug)]
 pub struct ServerLimits {
     /// Connections at once; one more is refused (a go-away frame with

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use fiber_runtime::net::TcpStream;
 use fiber_runtime::sync::OnceCell;
-use fiber_runtime::{CancelToken, FiberBuilder};
+use fiber_runtime::{CancelToken, FiberBuilder, stacks};
 
 pub(super) use self::outbound::Outbound;
 
@@ -37,6 +37,9 @@ use crate::transport::{Transport, send_soon};
 /// repeats the probe every [`KEEPALIVE_INTERVAL`], nine times.
 const LONGEST_SILENCE: Duration = Duration::from_secs(3600);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The percentage of [`stacks`] that new connections leave to calls and to the program.
+const STACK_RESERVE: u8 = 4;
 
 pub(super) struct Connection {
     id: u64,
@@ -86,12 +89,13 @@ pub(super) fn admit(
     let outbox = Outbox::new(limits.reply_queue_frames, limits.reply_queue_bytes, LONG);
     let overflow = shared.overflow.as_ref().filter(|overflow| (overflow.is_for)(peer.ip().to_canonical()));
     let (overflow_places, mut replaced) = (overflow.map(|overflow| overflow.places), None);
+    let lacks_stacks = stacks::check_reserve(STACK_RESERVE).err().map(|_| "no stacks for more connections");
     let connection = shared.state.update_if(|state| {
         if state.stage != Stage::Serving {
             return (Err("the server is stopping"), false);
         }
         let key = PeerKey::of(peer.ip());
-        let refusal = refusal(limits, state.peers.connections(key), state.connections.len());
+        let refusal = refusal(limits, state.peers.connections(key), state.connections.len()).or(lacks_stacks);
         if let Some(refusal) = refusal {
             match overflow_places.and_then(|places| state.overflow_place(places, state.last_id + 1)) {
                 Some(place) => replaced = place.taken_from,

@@ -35,6 +35,7 @@ mod simulated;
 mod slow_lookups;
 mod slow_peers;
 mod spans;
+mod stacks;
 mod streams;
 mod targets;
 mod tls;
