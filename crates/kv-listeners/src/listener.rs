@@ -31,9 +31,9 @@ use fiber_runtime::{Cancelled, Fiber, FiberBuilder, time};
 use kv_process::background::{Failures, Job};
 use kv_process::metrics::{Counter, Gauge, Registry};
 use kv_process::net::stream::{Stream, Traffic};
-use kv_process::runtime::client_workers;
 use kv_process::runtime::placement::{HOME, Placement};
 use kv_process::runtime::stop::Stop;
+use kv_process::runtime::{client_workers, has_stack_for_client};
 use rustc_hash::FxHashMap;
 
 const IDLE: u8 = 0;
@@ -62,7 +62,7 @@ const CLOSE_TIME: Duration = Duration::from_secs(1);
 /// What happens to a new connection when there are as many as the limit allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Full {
-    /// It is refused.
+    /// It is refused. So is a connection for which the node has no stack to spare.
     Refuse,
     /// It takes the place of the connection that was idle for longest: of one that never made a
     /// request, or none for some seconds. It is refused if there is no such connection.
@@ -445,6 +445,17 @@ impl<T: Send + Sync + 'static> Listener<T> {
         self.len() >= self.limit.load(Ordering::Relaxed)
     }
 
+    #[cold]
+    fn refuse(&self, mut stream: &TcpStream, has_tls: bool) {
+        self.refused.increment();
+        if has_tls {
+            return; // a handshake only to say no costs too much
+        }
+        // A fresh socket takes this without waiting; the deadline is for the one that does not.
+        stream.set_write_deadline(Some(time::now() + Duration::from_millis(10)));
+        let _ = io::Write::write_all(&mut stream, self.options.refusal);
+    }
+
     fn welcome(
         self: &Arc<Self>,
         socket: &Socket,
@@ -460,14 +471,7 @@ impl<T: Send + Sync + 'static> Listener<T> {
             Socket::Unix(..) => None,
         };
         if self.is_full() && !(self.options.full == Full::CloseIdlest && self.make_room()) {
-            self.refused.increment();
-            if tls.is_some() {
-                return; // a handshake only to say no costs too much
-            }
-            // A fresh socket takes this without waiting; the deadline is for the one that does not.
-            stream.set_write_deadline(Some(time::now() + Duration::from_millis(10)));
-            let _ = io::Write::write_all(&mut &stream, self.options.refusal);
-            return;
+            return self.refuse(&stream, tls.is_some());
         }
         let Ok(local) = (if is_tcp { stream.local_addr() } else { socket.local_addr() }) else { return };
         let _ = stream.set_nodelay(true); // without it the connection works, only slower
@@ -510,6 +514,10 @@ impl<T: Send + Sync + 'static> Listener<T> {
                 let _ = connection.fiber.set(fiber_runtime::current());
                 if listed.listener.is_stopping() {
                     return;
+                }
+                // Checked here, because a fiber takes its stack when it starts.
+                if listed.listener.options.full == Full::Refuse && !has_stack_for_client() {
+                    return listed.listener.refuse(&stream, tls.is_some());
                 }
                 match Stream::accept(stream, tls.as_ref(), Arc::clone(&listed.listener.traffic)) {
                     Ok(stream) => serve(&stream, &connection),

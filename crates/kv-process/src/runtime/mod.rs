@@ -21,12 +21,17 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use fiber_runtime::{Builder, FiberBuilder, Handle, OffloadThread, Runtime};
+use fiber_runtime::{Builder, FiberBuilder, Handle, OffloadThread, Runtime, stacks};
 use kv_values::budget;
 use kv_values::value::Reclaimer;
 
 /// With fewer workers, none can be spared for the writes alone.
 const MANY_WORKERS: usize = 4;
+
+/// The percentage of [`stacks`] that new Redis clients leave free, and that which the further
+/// fibers of a client leave. The peer port leaves less, so members can connect when clients cannot.
+const CLIENT_STACK_RESERVE: u8 = 12;
+const HELPER_STACK_RESERVE: u8 = 8;
 
 /// Starts a runtime, also in a stripped program: no fiber here waits in a way that needs symbols.
 #[allow(unsafe_code, reason = "the one place where this crate starts a runtime")]
@@ -34,6 +39,21 @@ pub fn start(builder: Builder) -> io::Result<Runtime> {
     let builder = builder.allow_stripped(true);
     // SAFETY: no fiber of this crate waits while it uses a thread-local.
     unsafe { builder.start() }
+}
+
+/// Checks that the kernel has room for the stacks of `clients` Redis clients.
+pub fn check_stacks_for(clients: usize) -> io::Result<()> {
+    stacks::check_room(clients * 100 / usize::from(100 - CLIENT_STACK_RESERVE))
+}
+
+/// Whether a new Redis client may keep its stack. The runtime logs why not.
+pub fn has_stack_for_client() -> bool {
+    stacks::check_reserve(CLIENT_STACK_RESERVE).is_ok()
+}
+
+/// Whether a Redis client may have a further fiber, as a subscriber has. The runtime logs why not.
+pub fn has_stack_for_helper() -> bool {
+    stacks::check_reserve(HELPER_STACK_RESERVE).is_ok()
 }
 
 /// Starts the thread that frees large collections, once in a process. A simulation has none.

@@ -161,6 +161,9 @@ fn runtime(settings: &Settings) -> Result<Runtime, NodeError> {
     /// How long a fiber may hold its worker before it delays a heartbeat. With the runtime's 10 ms,
     /// the monitor would wake an idle node as often as the heartbeats do.
     const HOG_LIMIT: Duration = Duration::from_millis(50);
+    if let Err(error) = kv_process::runtime::check_stacks_for(settings.max_connections) {
+        tracing::warn!("fewer clients than max_connections={} are served: {error}", settings.max_connections);
+    }
     let builder = Runtime::builder().name("kv").stack_size(settings.stack_bytes).hog_limit(HOG_LIMIT);
     let builder = if settings.workers == 0 { builder } else { builder.workers(settings.workers) };
     kv_process::runtime::start(builder)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kv_node::shards::Port;
 use kv_process::net::stream::Stream;
+use kv_process::runtime::has_stack_for_helper;
 
 use super::resend::RETRIED_AT_ALL_SHARDS;
 use super::{ClientConnection, Disconnected};
@@ -56,6 +57,9 @@ impl ClientConnection<'_> {
         // Only who has given the password may leave replies here.
         if self.is_stranger() || sent.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock) {
             return sent.map_err(|_| Disconnected);
+        }
+        if !has_stack_for_helper() {
+            return Err(Disconnected);
         }
         let ServerState { config, metrics, budget, .. } = &**self.server;
         let rest = std::mem::take(&mut self.output);

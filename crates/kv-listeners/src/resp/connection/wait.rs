@@ -12,6 +12,7 @@ use fiber_runtime::sync::Notify;
 use fiber_runtime::{FiberBuilder, JoinHandle, select, time};
 use kv_node::shards::Port;
 use kv_process::net::stream::Stream;
+use kv_process::runtime::has_stack_for_helper;
 use kv_protocol::command::{Call, Program, Reply};
 use kv_protocol::slots;
 use kv_store::redis::{self, CROSS_SLOT, Route, Run, Spec, blocking};
@@ -48,6 +49,9 @@ impl Reader {
         let arrived = Rc::<RefCell<Vec<u8>>>::default();
         let all = Rc::clone(&arrived);
         let read = move || {
+            if !has_stack_for_helper() {
+                return mailbox.end(End::Disconnected);
+            }
             stream.set_read_deadline(None);
             while all.borrow().len() < BATCH_BYTES {
                 let mut more = Vec::new();

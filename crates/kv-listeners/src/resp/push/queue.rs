@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::{Fiber, FiberBuilder, JoinHandle, time};
 use kv_process::net::stream::Stream;
+use kv_process::runtime::has_stack_for_helper;
 use kv_store::redis::monitor::{Monitor, Monitors};
 use kv_values::budget::{Account, Budget, Charge, Part};
 
@@ -305,7 +306,9 @@ impl PushQueue {
     fn start_sender(self: &Arc<Self>, stream: &Stream) -> JoinHandle<()> {
         let this = Arc::clone(self);
         let stream = stream.share();
-        FiberBuilder::new().name("client-feed").spawn_local(move || this.send(&stream))
+        FiberBuilder::new().name("client-feed").spawn_local(move || {
+            if has_stack_for_helper() { this.send(&stream) } else { this.cut_off("few stacks are left") }
+        })
     }
 
     /// Sends what is added until nothing follows, or until the client is too slow.
