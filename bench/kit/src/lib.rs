@@ -129,6 +129,13 @@ pub fn resident_bytes() -> u64 {
     text.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok()).unwrap_or(0) * PAGE
 }
 
+/// Returns the bytes of the page tables of this process, which do not count as resident.
+pub fn page_table_bytes() -> u64 {
+    let text = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let line = text.lines().find_map(|line| line.strip_prefix("VmPTE:"));
+    line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) * 1024
+}
+
 /// Returns the sum of a skynet tree: its leaves are numbered from 0, and their number is a power of
 /// ten.
 pub fn skynet_sum(leaves: u64) -> u64 {

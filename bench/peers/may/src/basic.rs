@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use bench_kit::{Arguments, fail, report, report_each, report_waits, resident_bytes, skynet_sum, timed};
+use bench_kit::{
+    Arguments, fail, page_table_bytes, report, report_each, report_waits, resident_bytes, skynet_sum, timed,
+};
 use may::coroutine::{self, JoinHandle, yield_now};
 use may::go;
 use may::sync::mpsc::{self, Sender};
@@ -90,6 +92,7 @@ pub(crate) fn parked(arguments: &Arguments) {
     let count = arguments.number("count", 20_000);
     run(move || {
         let before = resident_bytes();
+        let tables_before = page_table_bytes();
         let mut handles = Vec::with_capacity(count as usize);
         let waiting = Arc::new(AtomicU64::new(0));
         let started = timed(|| {
@@ -110,6 +113,7 @@ pub(crate) fn parked(arguments: &Arguments) {
             }
         });
         let resident = resident_bytes();
+        let tables = page_table_bytes().saturating_sub(tables_before);
         let alive = handles.len() as u64;
         report("alive", alive as f64, "fibers");
         let woken = timed(|| {
@@ -117,6 +121,7 @@ pub(crate) fn parked(arguments: &Arguments) {
             handles.drain(..).for_each(|handle| handle.join().expect("an unparked coroutine ends"));
         });
         report("resident_each", resident.saturating_sub(before) as f64 / alive.max(1) as f64, "B");
+        report("page_tables_each", tables as f64 / alive.max(1) as f64, "B");
         report("resident_total", resident as f64 / 1e9, "GB");
         report_each("start_and_park", started, alive);
         report_each("wake_and_join", woken, alive);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use bench_kit::{Arguments, report, report_each, report_waits, resident_bytes, skynet_sum};
+use bench_kit::{Arguments, page_table_bytes, report, report_each, report_waits, resident_bytes, skynet_sum};
 use tokio::runtime::Runtime;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::{LocalSet, yield_now};
@@ -112,6 +112,7 @@ pub(crate) fn parked(runtime: &Runtime, arguments: &Arguments) {
     let count = arguments.number("count", 20_000);
     run(runtime, async move {
         let before = resident_bytes();
+        let tables_before = page_table_bytes();
         let (gate, waiting) = (Arc::new(Notify::new()), Arc::new(AtomicU64::new(0)));
         let mut handles = Vec::with_capacity(count as usize);
         let start = Instant::now();
@@ -128,6 +129,7 @@ pub(crate) fn parked(runtime: &Runtime, arguments: &Arguments) {
         }
         let started = start.elapsed();
         let resident = resident_bytes();
+        let tables = page_table_bytes().saturating_sub(tables_before);
         let start = Instant::now();
         gate.notify_waiters();
         for handle in handles {
@@ -136,6 +138,7 @@ pub(crate) fn parked(runtime: &Runtime, arguments: &Arguments) {
         let woken = start.elapsed();
         report("alive", count as f64, "fibers");
         report("resident_each", resident.saturating_sub(before) as f64 / count.max(1) as f64, "B");
+        report("page_tables_each", tables as f64 / count.max(1) as f64, "B");
         report("resident_total", resident as f64 / 1e9, "GB");
         report_each("start_and_park", started, count);
         report_each("wake_and_join", woken, count);

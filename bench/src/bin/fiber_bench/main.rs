@@ -57,7 +57,7 @@ enum Question {
     Spawn,
     /// Round trip over two channels.
     PingPong,
-    /// Resident memory of an idle parked fiber.
+    /// Resident memory and page tables of an idle parked fiber.
     Memory,
     /// A million guarded fibers alive at once.
     Million,

@@ -73,13 +73,14 @@ pub(crate) const MEMORY: &[Case] = &[case(
     ["parked count=20000", "parked count=2000"],
     &[
         metric("resident_each", "idle parked fiber, resident", "B", Some(Target::AtMost(4.6 * 1024.0))),
+        metric("page_tables_each", "  its page tables", "B", Some(Target::AtMost(3.4 * 1024.0))),
         metric("start_and_park", "start and park, each of 20,000", "ns", None),
         metric("wake_and_join", "wake and join, each of 20,000", "ns", None),
     ],
 )];
 
 pub(crate) const MILLION: &[Case] = &[case(
-    ["parked count=1000000", "parked count=100000"],
+    ["parked count=1000000 stack_kib=64", "parked count=100000 stack_kib=64"],
     &[
         Metric {
             name: "alive",

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use bench_kit::{Arguments, report, report_each, report_waits, resident_bytes, skynet_sum, timed};
+use bench_kit::{
+    Arguments, fail, page_table_bytes, report, report_each, report_waits, resident_bytes, skynet_sum, timed,
+};
 use fiber_runtime::sync::Barrier;
 use fiber_runtime::sync::channel::{self, Sender};
-use fiber_runtime::{JoinHandle, Runtime, park, spawn, spawn_local, time, yield_now};
+use fiber_runtime::{JoinHandle, Runtime, park, spawn, spawn_local, stacks, time, yield_now};
 
 /// `fibers` ready fibers of one worker take turns, `turns` each.
 pub(crate) fn yields(runtime: &Runtime, arguments: &Arguments) {
@@ -93,8 +95,10 @@ pub(crate) fn ping_pong(runtime: &Runtime, arguments: &Arguments) {
 /// `count` fibers park; then all are woken and joined.
 pub(crate) fn parked(runtime: &Runtime, arguments: &Arguments) {
     let count = arguments.number("count", 20_000);
+    stacks::check_room(count as usize + 1).unwrap_or_else(|error| fail(&error.to_string()));
     runtime.block_on(move || {
         let before = resident_bytes();
+        let tables_before = page_table_bytes();
         let mut handles = Vec::with_capacity(count as usize);
         let waiting = Arc::new(AtomicU64::new(0));
         let started = timed(|| {
@@ -110,12 +114,14 @@ pub(crate) fn parked(runtime: &Runtime, arguments: &Arguments) {
             }
         });
         let resident = resident_bytes();
+        let tables = page_table_bytes().saturating_sub(tables_before);
         let woken = timed(|| {
             handles.iter().for_each(|handle| handle.fiber().unpark());
             handles.drain(..).for_each(|handle| handle.join().expect("an unparked fiber ends"));
         });
         report("alive", count as f64, "fibers");
         report("resident_each", resident.saturating_sub(before) as f64 / count.max(1) as f64, "B");
+        report("page_tables_each", tables as f64 / count.max(1) as f64, "B");
         report("resident_total", resident as f64 / 1e9, "GB");
         report_each("start_and_park", started, count);
         report_each("wake_and_join", woken, count);

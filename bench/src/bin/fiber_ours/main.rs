@@ -14,7 +14,11 @@ use fiber_runtime::Runtime;
 fn main() {
     let arguments = Arguments::from_env();
     let workers = arguments.number("workers", 1) as usize;
-    let runtime = match moon_bench::runtime::start(Runtime::builder().workers(workers).name("bench")) {
+    let mut builder = Runtime::builder().workers(workers).name("bench");
+    if let kib @ 1.. = arguments.number("stack_kib", 0) {
+        builder = builder.stack_size((kib as usize) << 10);
+    }
+    let runtime = match moon_bench::runtime::start(builder) {
         Ok(runtime) => runtime,
         Err(error) => fail(&format!("cannot start a runtime with {workers} workers: {error}")),
     };

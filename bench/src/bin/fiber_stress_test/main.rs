@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use clap::{Parser, ValueEnum};
 use fiber_rpc::tls::ClientTls;
 use fiber_runtime::sync::WaitGroup;
-use fiber_runtime::{Runtime, time};
+use fiber_runtime::{Runtime, stacks, time};
 use kvserver::clerk::{Clerk, ClerkConfig};
 use kvserver::config::Config;
 use moon_bench::conditions::Conditions;
@@ -43,7 +43,8 @@ struct Arguments {
     /// Threads of this program, the workers that run the fibers.
     #[arg(value_parser = clap::value_parser!(u64).range(1..=256))]
     threads: u64,
-    /// Fibers, each a client with one operation in flight.
+    /// Fibers, each a client with one operation in flight. Before Linux 6.13, more than about
+    /// 30,000 need a higher `vm.max_map_count`.
     #[arg(value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     fibers: u64,
     /// Operations of each fiber.
@@ -101,6 +102,11 @@ struct Progress {
 /// How often the longest time without a finished operation is updated.
 const PAUSE_STEP: Duration = Duration::from_millis(5);
 
+/// The stack of each fiber. A million fibers with the default would take 1.5 GB more page tables.
+const STACK_BYTES: usize = 256 << 10;
+/// Stacks beside those of the clients, for each thread: its cache, and the clerk's own fibers.
+const STACKS_PER_THREAD: u64 = 160;
+
 fn main() -> ExitCode {
     exit_code("fiber_stress_test", run_all())
 }
@@ -114,8 +120,10 @@ fn run_all() -> Result<(), Box<dyn Error>> {
         eprintln!("fiber_stress_test: the HTTP ports speak TLS, so the work of the nodes is not measured");
         http.clear();
     }
-    let runtime =
-        moon_bench::runtime::start(Runtime::builder().workers(arguments.threads as usize).name("stress"))?;
+    let builder = Runtime::builder().workers(arguments.threads as usize).stack_size(STACK_BYTES);
+    let runtime = moon_bench::runtime::start(builder.name("stress"))?;
+    stacks::check_room((arguments.fibers + arguments.threads * STACKS_PER_THREAD) as usize)
+        .map_err(|error| format!("{} fibers do not fit: {error}", arguments.fibers))?;
     let (json, tls) = (arguments.json, config.client_tls()?);
     let report =
         runtime.block_on(move || run(arguments, endpoints, &http, tls).map_err(|error| error.to_string()))?;
