@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Spin};
+use fiber_runtime::time;
 
 use super::stream_attempt::{Attempt, Item};
 use super::{Counters, Failure, Shared};
@@ -169,6 +170,11 @@ impl StreamReceiver {
         if !attempt.call.core.wait_readable(until.min(attempt.deadline)) {
             return until >= attempt.deadline;
         }
+        // The replay would wait for a connection until the deadline of the call.
+        let may_replay = self.open.replay.lock(|replay| replay.is_some()) && attempt.is_turned_away();
+        if may_replay && self.open.shared.connection(until).is_err() && time::now() >= until {
+            return until >= attempt.deadline;
+        }
         self.open.replace(attempt).is_none() || self.wait_until(until)
     }
 
@@ -233,7 +239,13 @@ impl OpenStream {
         let is_kept = self.keep_for_replay(item);
         match attempt.write(item) {
             Ok(()) if is_kept => {}
-            Ok(()) => self.end_replay(),
+            Ok(()) => {
+                self.end_replay();
+                // The receiver may have begun a replay meanwhile, which lacks this item.
+                if self.replace(attempt).is_some() {
+                    return self.write(item);
+                }
+            }
             Err(error) if self.replace(attempt).is_none() => return Err(error),
             Err(_) if is_kept => {}
             Err(_) => return self.write(item),
