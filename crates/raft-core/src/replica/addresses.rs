@@ -10,6 +10,7 @@
 //! | recorded | the list of members | with the member |
 //! | configured | the application, at the start | with the member |
 //! | further | the application | by the application |
+//! | confirmed | the application, which has found the node there | by a new recorded one, or by silence as a learnt one |
 //! | learnt | the node itself | by its next ones, or after [`SILENCE_TIMEOUT`] unless it is a member |
 //!
 //! The addresses are tried in this order. If another process answers at one, the next one becomes
@@ -59,6 +60,7 @@ struct Entry<A> {
     recorded: Option<A>,
     configured: Option<A>,
     further: Option<A>,
+    confirmed: Option<A>,
     learnt: Vec<A>,
     /// The address that is tried first, if the entry still has it.
     first: Option<A>,
@@ -98,6 +100,7 @@ impl<A: Clone + PartialEq> AddressBook<A> {
             return Connections::Stay;
         }
         entry.recorded = Some(address);
+        entry.confirmed = None;
         entry.first = None;
         Connections::Move
     }
@@ -146,7 +149,8 @@ impl<A: Clone + PartialEq> AddressBook<A> {
         if let Some(configured) = &mut entry.configured {
             configured.clone_from(&address);
         }
-        entry.learnt = vec![address.clone()];
+        entry.confirmed = Some(address.clone());
+        entry.learnt.clear();
         entry.first = Some(address);
         entry.heard_at = Some(now);
         Connections::Move
@@ -161,6 +165,7 @@ impl<A: Clone + PartialEq> AddressBook<A> {
         }
         let is_expired = entry.heard_at.is_some_and(|then| now >= then + SILENCE_TIMEOUT);
         if is_expired && !self.members.contains(&id) {
+            entry.confirmed = None;
             entry.learnt.clear();
         }
         let next = (probe == Probe::Refused).then(|| entry.addresses().into_iter().nth(1)).flatten();
@@ -193,6 +198,7 @@ impl<A: Clone + PartialEq> Entry<A> {
             recorded: None,
             configured: None,
             further: None,
+            confirmed: None,
             learnt: Vec::new(),
             first: None,
             heard_at: None,
@@ -201,7 +207,8 @@ impl<A: Clone + PartialEq> Entry<A> {
     }
 
     fn all(&self) -> impl Iterator<Item = &A> {
-        self.recorded.iter().chain(&self.configured).chain(&self.further).chain(&self.learnt)
+        let given = self.recorded.iter().chain(&self.configured).chain(&self.further);
+        given.chain(&self.confirmed).chain(&self.learnt)
     }
 
     fn addresses(&self) -> Vec<A> {
@@ -262,6 +269,15 @@ mod tests {
         let (mut book, now) = (book(), time::now());
         book.note_probe(NODE, Probe::Answered, now);
         assert_eq!(book.confirm(NODE, "found", now), Connections::Move);
+        assert_eq!(book.addresses(NODE), ["found", "recorded"]);
+    }
+
+    #[test]
+    fn a_former_process_does_not_undo_a_confirmed_address() {
+        let (mut book, now) = (AddressBook::new(), time::now());
+        book.record(&Member::new(NODE), Some("recorded"));
+        book.confirm(NODE, "found", now);
+        book.learn(NODE, &["recorded"], now);
         assert_eq!(book.addresses(NODE), ["found", "recorded"]);
     }
 
