@@ -56,13 +56,14 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// A report of arriving bytes excuses as much time.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// How long one direction of a trial may take, but at least [`PATIENCE_TIMEOUTS`].
-const PATIENCE: Duration = Duration::from_secs(4);
+/// How long one direction of a trial may take, but at least [`PATIENCE_TIMEOUTS`]. Two impaired
+/// leaders in a row must leave time for a healthy one within 10 s.
+const PATIENCE: Duration = Duration::from_secs(3);
 
 /// A voter counts as heard for up to two election timeouts after its last answer.
 const PATIENCE_TIMEOUTS: u32 = 3;
 
-/// The next trial waits a second longer for this many bytes of the last one.
+/// After a large trial has passed, trials are small for a second for this many of its bytes.
 const TRIAL_BYTES_PER_SECOND: u64 = 256 << 10;
 
 /// Without reports of arriving bytes, a trial may take a second longer for this many bytes.
@@ -98,6 +99,10 @@ struct Link {
     stuck: u32,
     /// The size of the oldest append of these.
     stuck_bytes: u64,
+    /// The size of the last trial.
+    trial_bytes: u64,
+    /// The time for which trials stay small.
+    stays_small: u32,
     /// See [`Core::set_link_progress`].
     reports: Option<u64>,
 }
@@ -141,6 +146,7 @@ impl Link {
 
     fn tick(&mut self) {
         self.due = self.due.saturating_sub(1);
+        self.stays_small = self.stays_small.saturating_sub(1);
         match self.stage {
             Stage::Idle => {}
             Stage::Sent(_) => self.outward = self.outward.saturating_add(1),
@@ -175,7 +181,7 @@ impl Links {
 }
 
 impl Core {
-    /// Lets this node give up its leadership if its large messages reach no majority for 4 s, or if
+    /// Lets this node give up its leadership if its large messages reach no majority for 3 s, or if
     /// its disk has been much slower than those of a majority for 10 s. It then accepts no transfer
     /// and campaigns late until the fault has ended. `tick` is the length of a tick.
     ///
@@ -275,14 +281,13 @@ impl Core {
             if link.due > 0 {
                 continue;
             }
-            let is_stuck = link.stuck >= retry || self.links.stands_back;
-            let bytes = (TRIAL_BYTES as u64).max(if is_stuck { link.stuck_bytes } else { 0 });
-            let pause = time_for(bytes, TRIAL_BYTES_PER_SECOND, second).max(link.allowance(second));
-            link.due = retry.saturating_add(pause);
+            let is_large = link.stuck >= retry && link.stays_small == 0 || self.links.stands_back;
+            link.trial_bytes = (TRIAL_BYTES as u64).max(if is_large { link.stuck_bytes } else { 0 });
+            link.due = retry.saturating_add(link.allowance(second));
             if !matches!(link.stage, Stage::Sent(_)) {
                 link.stage = Stage::Sent(last);
             }
-            trials.push((*id, bytes));
+            trials.push((*id, link.trial_bytes));
         }
         for (to, bytes) in trials {
             self.send_padded(to, EntryId { term: self.links.term, index: TRIAL }, bytes);
@@ -336,13 +341,15 @@ impl Core {
                 }
             }
             (REPLY, true) | (TRIAL, false) => {
-                let period = self.ticks_in(PERIOD);
+                let (period, second) = (self.ticks_in(PERIOD), self.ticks_in(Duration::from_secs(1)));
                 if let Some(link) = self.links.links.get_mut(&from) {
                     link.stage = Stage::Idle;
                     link.outward = 0;
                     link.inward = 0;
                     link.has_passed = true;
-                    link.due = link.due.max(period);
+                    link.due = period;
+                    let pause = time_for(link.trial_bytes, TRIAL_BYTES_PER_SECOND, second);
+                    link.stays_small = link.stays_small.max(pause);
                 }
             }
             _ => return false,

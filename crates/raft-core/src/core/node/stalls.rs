@@ -31,6 +31,7 @@
 //! ```
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::core::membership::Member;
 use crate::core::message::{Body, Heartbeat, HeartbeatResponse, ReadToken};
@@ -52,8 +53,9 @@ const MAX_EXTRA_TIMEOUTS: u32 = 10;
 /// Election timeouts for which a stalled node leaves the election to others.
 const CAMPAIGN_DELAY_TIMEOUTS: u32 = 4;
 
-/// Election timeouts for which a node whose links fail does so. It could hardly serve if it won.
-const STANDING_BACK_TIMEOUTS: u32 = 16;
+/// The least time for which a node whose links fail does so. It could hardly serve if it won, but
+/// its links may have healed, and it may have the only log that can win.
+const STANDING_BACK_DELAY: Duration = Duration::from_secs(5);
 
 /// The progress of the own state machine, in any role.
 #[derive(Debug, Default)]
@@ -179,12 +181,11 @@ impl Core {
 
     /// Ticks that this node waits longer before it campaigns.
     pub(super) fn campaign_delay(&self) -> u32 {
-        let timeouts = match (self.links.stands_back(), self.is_stalled()) {
-            (true, _) => STANDING_BACK_TIMEOUTS,
-            (false, true) => CAMPAIGN_DELAY_TIMEOUTS,
-            (false, false) => 0,
-        };
-        self.timeout_ticks().saturating_mul(timeouts)
+        if !self.is_stalled() {
+            return 0;
+        }
+        let delay = self.timeout_ticks().saturating_mul(CAMPAIGN_DELAY_TIMEOUTS);
+        if self.links.stands_back() { delay.max(self.ticks_in(STANDING_BACK_DELAY)) } else { delay }
     }
 
     pub(super) fn tick_apply_watch(&mut self) {

@@ -95,6 +95,40 @@ fn a_link_that_passes_a_trial_and_not_the_entry_fails_too() {
 }
 
 #[test]
+fn a_large_trial_that_has_passed_hides_no_later_fault() {
+    simulate(9, plain, |cluster| {
+        prefer(&cluster, 0);
+        cluster.machines[1].disk.set_hanging(true);
+        cluster.replica(0).propose(vec![Bytes::from(vec![1; 3 << 20])], soon()).unwrap();
+        time::sleep(4 * SECOND);
+        cluster.machines[1].disk.set_hanging(false);
+        limit(&cluster, 1400, |from, _| from == 0);
+        let began = time::now();
+        cluster.wait("another leader", |cluster| (cluster.leader() != 0).then_some(()));
+        assert!(time::now() - began < BOUND, "{:?}", time::now() - began);
+        cluster.end();
+    });
+}
+
+#[test]
+fn three_of_five_serve_within_the_bound_if_the_two_impaired_ones_lead_in_turn() {
+    Sim::new(10).run(|| {
+        let cluster = Cluster::with(10, 5, 5, plain);
+        prefer(&cluster, 0);
+        limit(&cluster, 1400, |from, _| from <= 1);
+        let began = time::now();
+        cluster.wait("the step down", |cluster| {
+            (cluster.replica(0).status().role != Role::Leader).then_some(())
+        });
+        cluster.replica(1).campaign();
+        let next = cluster.wait("a sound leader", |cluster| Some(cluster.leader()).filter(|it| *it > 1));
+        cluster.propose(next, &[1]).unwrap();
+        assert!(time::now() - began < BOUND, "{:?}", time::now() - began);
+        cluster.end();
+    });
+}
+
+#[test]
 fn no_priority_leads_to_a_node_that_has_restarted_behind_a_failing_link() {
     simulate(2, plain, |mut cluster| {
         prefer(&cluster, 0);
