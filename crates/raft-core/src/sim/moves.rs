@@ -17,10 +17,12 @@ impl<M: SimMachine> SimCluster<M> {
     /// [`SimCluster::unleash`].
     pub(super) fn move_nodes_every(self: &Arc<Self>, every: Duration) {
         lock(&self.state).moves_every = Some(every);
-        // Before the first move a probe has no news, so only this run needs them.
+        // Before the first move a probe has no news, so only runs with moves have probes.
         let cluster = Arc::downgrade(self);
         fiber_runtime::spawn(move || {
-            while cluster.upgrade().map(|cluster| cluster.probe_all()).is_some() {
+            while let Some(cluster) = cluster.upgrade() {
+                cluster.probe_all();
+                drop(cluster);
                 time::sleep(PROBE_INTERVAL);
             }
         })
