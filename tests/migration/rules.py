@@ -255,6 +255,15 @@ def torn_backup(machine: Machine, program: str) -> None:
             expect(moon, 1, "begins as a backup", "import", file)
         assert held(client, 4) == {}
     expect(moon, 0, "truncated or damaged", "import", "--partial", machine.directory / "0.backup")
+    # These commands are those of a backup, but their order is not. The backup of their keys has several runs.
+    client("FLUSHALL")
+    commands, file = machine.directory / "commands", machine.directory / "runs.backup"
+    commands.write_text("".join(f"*3\r\n$3\r\nSET\r\n${len(str(key))}\r\n{key}\r\n$900\r\n{key:900}\r\n" for key in range(1500)))
+    expect(moon, 0, "", "import", commands)
+    assert client("DBSIZE") == 1500
+    expect(moon, 0, "", "backup", file)
+    file.write_bytes(file.read_bytes()[:-200])
+    expect(moon, 1, "begins as a backup", "import", "--force", file)
 
 
 def torn_backup_of_shards(machine: Machine, program: str) -> None:

@@ -7,6 +7,7 @@ use std::path::Path;
 use bytes::{Bytes, BytesMut};
 use kv_client::{BlockingClerk, Clerk, ClerkError, DumpError};
 use kv_listeners::resp::decode::{self, Arguments, Batch, Decoder};
+use kv_protocol::command::position::hash;
 use kv_protocol::slots::{Slots, slot};
 use kv_protocol::wire::Extent;
 use kv_store::keyspace::dump::lacked_slots;
@@ -29,6 +30,9 @@ const LIMITS: decode::Limits = decode::Limits {
 /// How a `SELECT` begins, and the whole command for the first database.
 const SELECT: &[u8] = b"*2\r\n$6\r\nSELECT\r\n";
 const SELECT_FIRST: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
+
+/// How the text of each `ECHO` of a backup begins.
+const TITLE: &[u8] = b"kvserver backup ";
 
 /// Writes all keys to a new file, and returns their number.
 ///
@@ -109,7 +113,8 @@ pub fn is_empty(clerk: &BlockingClerk, chosen: Option<Slots>) -> Result<bool, Cl
     })
 }
 
-/// Whether a file of commands can be the beginning of a backup: it has no other commands.
+/// Whether a file of commands can be the beginning of a backup: it has no other commands, and its
+/// keys have the [`Order`] of one.
 ///
 /// An append-only file of Redis may have only such commands, too. It begins with a `SELECT`, which
 /// a backup does only if database 0 is empty. The name of the file decides in that case.
@@ -125,15 +130,49 @@ pub(crate) fn resembles(mut file: &File, path: &Path) -> io::Result<bool> {
         return Ok(false);
     }
     let mut records = Records::new();
+    let mut order = Order::default();
     while let part @ [_, ..] = input.fill_buf()? {
         let length = part.len();
-        if let Err(error) = records.add(part, |_| Ok(())) {
+        if let Err(error) = records.add_commands(part, |words| order.add(words), |_| Ok(())) {
             // Any other error is damage.
             return Ok(error.kind() != io::ErrorKind::Unsupported);
         }
         input.consume(length);
     }
-    Ok(true)
+    // Damage may change the order.
+    Ok(order.has_title || !order.is_broken)
+}
+
+/// Follows the order of the strings in a file. In the backup of any release, each database of a
+/// shard is a series of runs: the keys ascend within a run, and their hashes from run to run.
+#[derive(Default)]
+struct Order {
+    last_key: Option<Vec<u8>>,
+    /// The highest hash since the last `SELECT`, and the highest one before the run at hand.
+    highest: Option<u64>,
+    floor: Option<u64>,
+    is_broken: bool,
+    has_title: bool,
+}
+
+impl Order {
+    fn add(&mut self, words: Arguments<'_>) {
+        match (words.get(0), words.len()) {
+            (b"SELECT", 2) => (self.last_key, self.highest, self.floor) = (None, None, None),
+            (b"ECHO", 2) => self.has_title |= words.get(1).starts_with(TITLE),
+            (b"SET", 3..) => {
+                let key = words.get(1);
+                if self.last_key.as_deref().is_some_and(|last| key <= last) {
+                    self.floor = self.highest;
+                }
+                let own = Some(hash(key));
+                self.is_broken |= own <= self.floor;
+                self.highest = self.highest.max(own);
+                self.last_key = Some(key.to_vec());
+            }
+            _ => {}
+        }
+    }
 }
 
 /// What one command of a backup writes.
@@ -175,9 +214,15 @@ impl Records {
     ///
     /// # Errors
     /// The backup has an unknown command, or `take` has failed.
-    pub(crate) fn add(
+    pub(crate) fn add(&mut self, part: &[u8], take: impl FnMut(Record) -> io::Result<()>) -> io::Result<()> {
+        self.add_commands(part, |_| {}, take)
+    }
+
+    /// As [`Records::add`], and shows each command to `see`.
+    fn add_commands(
         &mut self,
         part: &[u8],
+        mut see: impl FnMut(Arguments<'_>),
         mut take: impl FnMut(Record) -> io::Result<()>,
     ) -> io::Result<()> {
         self.buffer.extend_from_slice(part);
@@ -187,6 +232,7 @@ impl Records {
                 return Ok(());
             }
             for words in self.batch.iter() {
+                see(words);
                 let name = (words.get(0), words.len());
                 let goes_on = name == (b"RECORDS", 5) && words.get(3) != b"0";
                 if let Some((key, collection)) = self.collection.take_if(|_| !goes_on) {

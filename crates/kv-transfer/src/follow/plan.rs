@@ -330,7 +330,11 @@ fn keys(facts: &Facts) -> (Outcome, String) {
         ),
         (Some(count), None) => (
             Outcome::Warning,
-            format!("only the source has {}. Keep its data, and do not make it a replica", lack(count)),
+            format!(
+                "only the source has {}. Keep its data, and do not make it a replica. If clients have changed \
+                 such a key since the copy, Moon may have a part of its value",
+                lack(count)
+            ),
         ),
         (None, _) => (
             Outcome::Warning,
