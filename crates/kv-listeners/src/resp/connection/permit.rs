@@ -15,7 +15,7 @@ use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
 use crate::resp::ports::PortKind;
 use crate::resp::settings::Setting;
-use crate::resp::{access, local};
+use crate::resp::{access, local, reply};
 
 impl ClientConnection<'_> {
     /// Takes over what has changed about the users.
@@ -100,7 +100,7 @@ impl ClientConnection<'_> {
             return Err("ERR Replica can't interact with the keyspace".to_owned());
         }
         if matches!(spec.run, Run::Plain(_)) && spec.name == "ping" {
-            return self.check_ping(words);
+            return self.check_ping();
         }
         Ok(())
     }
@@ -108,7 +108,7 @@ impl ClientConnection<'_> {
     /// Refuses `PING` while commands on keys get `LOADING`, because probes rely on that. A Sentinel
     /// has no keys, and a transaction gets the refusal at its `EXEC`.
     #[inline(never)]
-    fn check_ping(&mut self, words: Arguments<'_>) -> Result<(), String> {
+    fn check_ping(&mut self) -> Result<(), String> {
         let is_exempt = self.session.is_in_transaction()
             || self.server.ports.kind(self.connection.local.port()) == PortKind::Sentinel;
         if is_exempt || !self.server.node.cluster().is_some_and(|it| it.is_starting()) {
@@ -117,7 +117,8 @@ impl ClientConnection<'_> {
         // A library may resend the whole pipeline after this code, so the rest is refused.
         let error = Error::refused(Refusal::Starting);
         self.session.pipeline.note(Some(&error));
-        Err(self.error_line(words, &error))
+        // A probe that does its job is no failed request, so no metric counts it.
+        Err(reply::error_text(&error))
     }
 
     /// Whether nothing outside the session speaks against a row that was [permitted](Self::permit).
