@@ -1,8 +1,9 @@
 //! `Turn`: how long the work for a command may keep its worker.
 //!
-//! Any worker may also run the Raft owner, or a connection that carries heartbeats. So long work
-//! looks at the clock every few dozen microseconds, and yields when its turn is over. A count of
-//! steps alone cannot decide that: the step that grows a table takes a thousand times as long.
+//! Any worker may also run the Raft owner, or a connection that carries heartbeats. Long work
+//! therefore looks at the clock every few dozen microseconds, and yields when its turn is over. A
+//! count of steps alone cannot decide that: the step that grows a table takes a thousand times as
+//! long.
 //!
 //! The long works of one worker share [`ROUND`]. So a heartbeat waits about as long behind a
 //! hundred of them as behind ten.
@@ -24,7 +25,7 @@ const ROUND: Duration = Duration::from_millis(10);
 /// The items between two looks at the clock. A loop over no more never looks.
 const STEP_ITEMS: usize = 256;
 
-/// A vector with so many items grows in turns.
+/// The length from which a vector grows in turns.
 const LONG_VECTOR: usize = 64 << 10;
 
 thread_local! {
@@ -111,7 +112,7 @@ fn sum_of_many<T>(items: &[T], size: impl Fn(&T) -> usize) -> usize {
     paced(items.iter()).map(size).sum()
 }
 
-/// Whether a loop over so many items needs no turns.
+/// Whether a loop over `items` items needs no turns.
 #[inline(always)]
 pub fn is_short(items: usize) -> bool {
     items <= STEP_ITEMS

@@ -55,7 +55,7 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
     (
         "kv-protocol",
         &[
-            &["decimal"],
+            &["decimal", "turn"],
             &["command", "password", "text", "throttle"],
             &["secret", "slots"],
             &["source", "table", "wire"],

@@ -171,8 +171,11 @@ impl Drop for Question {
 
 /// An [`io::Error`] cannot be cloned. The copy has its number, or its kind and its text.
 fn copy(answer: &Answer) -> Answer {
-    answer.as_ref().map(Vec::clone).map_err(|error| match error.raw_os_error() {
-        Some(errno) => io::Error::from_raw_os_error(errno),
-        None => io::Error::new(error.kind(), error.to_string()),
-    })
+    match answer {
+        Ok(addresses) => Ok(addresses.clone()),
+        Err(error) => Err(match error.raw_os_error() {
+            Some(errno) => io::Error::from_raw_os_error(errno),
+            None => io::Error::new(error.kind(), error.to_string()),
+        }),
+    }
 }

@@ -72,8 +72,8 @@ pub fn cut(from: &Host, to: &Host) {
     with_network(|network| network.cut((from.id(), to.id())));
 }
 
-/// Lets one direction drop packets of more than `bytes`, as a tunnel with a wrong MTU does. A longer
-/// write stalls its direction of its connection until [`heal`]. Other connections go on.
+/// Lets one direction drop packets of more than `bytes`, as a tunnel with a wrong MTU does. A
+/// longer write stalls its direction of its connection until [`heal`]. Other connections go on.
 pub fn limit_packets(from: &Host, to: &Host, bytes: usize) {
     with_defects(from, to, |defects| defects.max_packet_bytes = Some(bytes));
 }
@@ -87,8 +87,8 @@ pub fn limit_rate(from: &Host, to: &Host, bytes_per_second: u64) {
     with_defects(from, to, |defects| defects.bytes_per_second = Some(bytes_per_second));
 }
 
-/// Lets one direction lose packets, until [`heal`]. A lost packet is retransmitted after 200 ms, and
-/// after twice the time with each further loss. Later bytes of its connection wait for it.
+/// Lets one direction lose packets, until [`heal`]. A lost packet is retransmitted after 200 ms,
+/// and after twice the time with each further loss. Later bytes of its connection wait for it.
 ///
 /// # Panics
 /// If `percent` is 100 or more.

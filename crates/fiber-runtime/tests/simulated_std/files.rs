@@ -91,11 +91,10 @@ fn no_seed_runs_out_of_descriptors_because_of_earlier_ones() {
     if !alone() {
         return;
     }
-    // SAFETY: the limits live through the call.
-    assert_eq!(
-        unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur: 64, rlim_max: 64 }) },
-        0
-    );
+    let limit = libc::rlimit { rlim_cur: 64, rlim_max: 64 };
+    // SAFETY: the limit lives through the call.
+    let result = unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &limit) };
+    assert_eq!(result, 0);
     let before = count();
     Explorer::new(0..100).check(|| {
         hold(&Host::new("never killed"), null);

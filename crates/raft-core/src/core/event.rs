@@ -131,8 +131,8 @@ pub enum TransferRefused {
         /// The node that should lead.
         to: NodeId,
     },
-    /// The node cannot serve: its state machine loads, lags, or makes no progress, its disk is slow,
-    /// or its link passes no large message.
+    /// The node cannot serve: its state machine loads, lags, or makes no progress, its disk is
+    /// slow, or its link passes no large message.
     #[error(
         "node {to} cannot serve yet: it is loading, or makes no progress, or its disk or link is impaired"
     )]

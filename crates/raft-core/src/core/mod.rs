@@ -48,8 +48,8 @@
 //! leader whose own disk is much slower than those of a majority, after it has tried to transfer
 //! the leadership. A sync may take longer than an election timeout; the module `node/candidate`
 //! describes how elections succeed nevertheless. On far links the timeouts grow with the round-trip
-//! time (`node/distance`). A leader also gives way if its disk stays slow (`node/disk`), if its state
-//! machine hangs (`node/stalls`), or if its large messages reach no majority (`node/links`).
+//! time (`node/distance`). A leader also gives way if its disk stays slow (`node/disk`), if its
+//! state machine hangs (`node/stalls`), or if its large messages reach no majority (`node/links`).
 //!
 //! # The log (paper §5.3, §5.4.2)
 //!

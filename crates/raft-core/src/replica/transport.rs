@@ -70,8 +70,8 @@ pub trait Transport: Send + Sync + 'static {
     }
 
     /// A number that grows at least once a second while `to` receives a long message of this node.
-    /// It tells a slow link from a broken one. Never blocks. By default `None`: a leader whose links
-    /// carry less than 32 KiB a second may step down then.
+    /// It distinguishes a slow link from a broken one. Never blocks. By default `None`: a leader
+    /// whose links carry less than 32 KiB a second may step down then.
     fn progress(&self, to: NodeId) -> Option<u64> {
         let _ = to;
         None

@@ -25,7 +25,7 @@ const IDLE_BUDGET: usize = 32 << 20;
 /// Stacks moved between worker and depot at a time.
 const BATCH: usize = if cfg!(fiber_model) { 1 } else { 64 };
 /// Bytes of slots, over all classes, that the depot keeps possibly resident while workers have time
-/// to empty them. Most stacks have touched a page or two of their slot, so much less is
+/// to empty them. Most stacks have touched a page or two of their slot, so far less is
 /// usually resident.
 const RESIDENT_BUDGET: usize = 64 << 20;
 /// Stacks that [`trim`] empties at a time.

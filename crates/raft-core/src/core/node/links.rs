@@ -15,11 +15,13 @@
 //! trial is as large as their append. A voter answers without its disk and its state machine, so a
 //! trial judges the link alone.
 //!
-//! A link *fails* if either direction has taken [`PATIENCE`]. The time in which bytes arrive does
-//! not count, so a slow link does not fail, however large an entry is. A voter whose link fails
-//! counts as [stalled](super::stalls). If the remaining voters are no majority, and the others can
-//! elect a leader, this one steps down. It *stands back* then: it counts as stalled itself, and
-//! goes on with its trials until they pass with a majority. None of this affects safety.
+//! A link *fails* if either direction has taken [`TRIAL_TIMEOUT`]. The time in which bytes reach
+//! the voter does not count, so a slow link does not fail, however large an entry is.
+//!
+//! A voter whose link fails counts as [stalled](super::stalls). If the remaining voters are no
+//! majority, and the others can elect a leader, this one steps down. It *stands back* then: it
+//! counts as stalled itself, and goes on with its trials until they pass with a majority. None of
+//! this affects safety.
 //!
 //! # Earlier releases
 //!
@@ -56,12 +58,12 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// A report of arriving bytes excuses as much time.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// How long one direction of a trial may take, but at least [`PATIENCE_TIMEOUTS`]. Two impaired
-/// leaders in a row must leave time for a healthy one within 10 s.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// How long one direction of a trial may take, but at least [`MIN_ELECTION_TIMEOUTS`]. Two
+/// impaired leaders in a row must leave time for a healthy one within 10 s.
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A voter counts as heard for up to two election timeouts after its last answer.
-const PATIENCE_TIMEOUTS: u32 = 3;
+const MIN_ELECTION_TIMEOUTS: u32 = 3;
 
 /// After a large trial has passed, trials are small for a second for this many of its bytes.
 const TRIAL_BYTES_PER_SECOND: u64 = 256 << 10;
@@ -162,8 +164,8 @@ impl Link {
         }
     }
 
-    fn fails(&self, patience: u32, second: u32) -> bool {
-        self.outward >= patience.saturating_add(self.allowance(second)) || self.inward >= patience
+    fn fails(&self, timeout: u32, second: u32) -> bool {
+        self.outward >= timeout.saturating_add(self.allowance(second)) || self.inward >= timeout
     }
 }
 
@@ -210,8 +212,8 @@ impl Core {
 
     /// The voters whose links fail, of a node that leads or stands back.
     pub(crate) fn failing_links(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let (patience, second) = (self.patience(), self.ticks_in(Duration::from_secs(1)));
-        let fails = move |link: &Link| link.heard > 0 && link.fails(patience, second);
+        let (timeout, second) = (self.trial_timeout(), self.ticks_in(Duration::from_secs(1)));
+        let fails = move |link: &Link| link.heard > 0 && link.fails(timeout, second);
         self.links.links.iter().filter(move |(_, link)| fails(link)).map(|(id, _)| *id)
     }
 
@@ -229,8 +231,8 @@ impl Core {
         self.links.stands_back
     }
 
-    fn patience(&self) -> u32 {
-        self.ticks_in(PATIENCE).max(self.timeout_ticks().saturating_mul(PATIENCE_TIMEOUTS))
+    fn trial_timeout(&self) -> u32 {
+        self.ticks_in(TRIAL_TIMEOUT).max(self.timeout_ticks().saturating_mul(MIN_ELECTION_TIMEOUTS))
     }
 
     /// Handles a tick in any role: sends the trials that are due, and judges the links.

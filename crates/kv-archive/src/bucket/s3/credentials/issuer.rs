@@ -58,7 +58,7 @@ impl Issuer<'_> {
                 let token = file.as_deref().map(token_in).transpose()?;
                 let token = token.or_else(|| (self.variable)("AWS_CONTAINER_AUTHORIZATION_TOKEN"));
                 let headers = Vec::from_iter(token.map(|it| ("authorization", it)));
-                // The agents of a machine give any answer while they start, or lack the role so far.
+                // The agents of a machine give any answer while they start, or lack the role.
                 self.send("GET", url, &headers, "").and_then(|text| from_json(&text)).map_err(Fault::passing)
             }
             Source::Instance { endpoint, needs_token } => {
