@@ -19,8 +19,12 @@ const START_TIME: Duration = Duration::from_secs(10);
 /// Makes the lookups of a whole shard slow, and demands progress while they are.
 pub(crate) fn inject(cluster: &Cluster, machine: &Machine) {
     // The resolver of glibc waits 5 s for each name server that is down.
-    restart_and_fail_over(cluster, machine.shard, Duration::from_secs(pick(&[1, 5, 10])));
+    let lookup_time = Duration::from_secs(pick(&[1, 5, 10]));
+    restart_and_fail_over(cluster, machine.shard, lookup_time);
     set_lookup_time(cluster, machine.shard, Duration::ZERO);
+    // The fault lasts while slow lookups are in progress: a node that has just loaded its slot map
+    // looks up the nodes of the other shards.
+    time::sleep(lookup_time);
 }
 
 fn set_lookup_time(cluster: &Cluster, shard: usize, time: Duration) {
