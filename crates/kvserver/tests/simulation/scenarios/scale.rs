@@ -13,6 +13,9 @@ use crate::simulate::concurrently;
 
 const SERVED_CALLS: &str = "fiber_rpc_server_calls_total{service=\"moon.kv.";
 
+/// The comparisons of settings, which have a longer period than the other calls.
+const COMPARISONS: &str = "fiber_rpc_server_calls_total{service=\"moon.kv.KvDrift";
+
 /// The bytes of the requests for events that a node has served, and of its responses.
 fn relayed_bytes(node: &Machine) -> [f64; 2] {
     ["request", "response"]
@@ -77,10 +80,15 @@ fn thirty_two_shards_cost_what_the_manual_calculates() {
     scenario(Layout { shards: SHARDS, nodes: 1, settings, ..Layout::default() }, |cluster| {
         cluster.change_shards(&json!("Rebalance")).unwrap();
         cluster.await_moves();
-        time::sleep(Duration::from_secs(1));
         let nodes = cluster.machines();
+        let comparisons = || nodes[0].metric(COMPARISONS) as usize;
+        time::sleep(Duration::from_secs(1));
+        let compared = comparisons();
+        time::sleep(Duration::from_secs(5));
+        assert!(comparisons() - compared <= 2 * SHARDS, "{} calls", comparisons() - compared);
         let calls_in_a_second = |work: &mut dyn FnMut()| {
-            let calls = || nodes.iter().map(|node| node.metric(SERVED_CALLS) as usize).sum::<usize>();
+            let calls =
+                || nodes.iter().map(|node| node.metric(SERVED_CALLS) as usize).sum::<usize>() - comparisons();
             let before = calls();
             let end = time::now() + Duration::from_secs(1);
             work();

@@ -109,6 +109,8 @@ fn a_script_in_the_log_gets_its_reply_after_its_leader_has_died() {
         assert_eq!(client.call(&format!("{READ}\n{COUNT}")), Value::Integer(1));
         let leader = cluster.leader(shard);
         network::cut(&leader.host, &node.host);
+        // Both scripts are in flight only if they arrive in one piece.
+        network::set_splits(false);
         client.send(&format!("{COUNT}\n{READ}"));
         time::sleep(Duration::from_millis(50));
         leader.crash();
