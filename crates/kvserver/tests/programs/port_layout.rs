@@ -87,10 +87,13 @@ fn check_advises_strict_ports_and_finds_collisions() {
         assert_fails(&check(lines), 1, expected);
     }
     let other_machine = "node2ip=192.0.2.1 node2listen=0.0.0.0 node2port=11020 rpc_plaintext=anywhere";
-    for lines in ["node0http=127.0.0.2:11021", other_machine] {
-        let output = check(&format!("strict_ports=on {lines}"));
-        assert!(output.status.success() && output.stderr.is_empty(), "{}", text(&output));
-    }
+    let output = check("strict_ports=on node0http=127.0.0.2:11021");
+    assert!(output.status.success() && output.stderr.is_empty(), "{}", text(&output));
+    // No port collides, but that machine cannot reach the other nodes.
+    let output = check(&format!("strict_ports=on {other_machine}"));
+    let warnings = String::from_utf8_lossy(&output.stderr);
+    let is_of_loopback = warnings.lines().all(|line| line.contains("loopback"));
+    assert!(output.status.success() && !warnings.is_empty() && is_of_loopback, "{}", text(&output));
 }
 
 #[test]

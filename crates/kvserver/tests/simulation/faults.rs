@@ -23,6 +23,8 @@ use crate::{invariants, trace, traffic};
 /// No fault begins later than this after the first.
 const FAULT_TIME: Duration = Duration::from_secs(8);
 
+const LOSSY_LINKS: &str = "lossy-links";
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Begins {
     AtAnyTime,
@@ -54,7 +56,7 @@ pub(crate) const FAULTS: [Fault; 27] = [
     fault("stalled-connections", |cluster, machine| {
         harm_links(cluster, machine, |cluster, machine, _| defects::stall_connections(cluster, machine));
     }),
-    fault("lossy-links", |cluster, machine| {
+    fault(LOSSY_LINKS, |cluster, machine| {
         let percent = pick(&[5, 30, 60]);
         harm_links(cluster, machine, |cluster, machine, it| {
             defects::lose_packets(cluster, machine, it, percent)
@@ -126,6 +128,7 @@ pub(crate) fn inject(run: &Run) {
             ..fault("slow-lookups", crate::slow_lookups::inject)
         });
     }
+    run.has_loss.lock(|has_loss| *has_loss = kinds.iter().any(|kind| kind.name == LOSSY_LINKS));
     let end = trace::now() + FAULT_TIME;
     let turn = RwLock::new(());
     let has_bursts = one_in(3);

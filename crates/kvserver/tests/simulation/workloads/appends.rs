@@ -93,7 +93,7 @@ impl Appends<'_> {
 
     /// The manual's bound for a write whose client gives up now.
     fn latest_effect(&self) -> Duration {
-        trace::now() + self.run.request_timeout + Duration::from_secs(5)
+        trace::now() + self.run.longest_request()
     }
 
     fn draw_request(&self, tag: usize) -> (usize, String) {

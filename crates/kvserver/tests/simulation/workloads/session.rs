@@ -7,9 +7,6 @@ use crate::draw::{below, millis, one_in, pause, pick};
 use crate::run::Run;
 use crate::trace;
 
-/// What a node may take beyond `request_timeout_ms`: 24 round trips on the slowest links.
-const SLACK: Duration = Duration::from_secs(5);
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Done(Value),
@@ -75,7 +72,7 @@ impl<'a> Session<'a> {
         while self.run.is_silent() {
             pause(100..500);
         }
-        let limit = self.run.request_timeout + SLACK;
+        let limit = self.run.longest_request();
         let timeout = self.timeout;
         let client = self.client();
         client.send(&requests.join("\n"));
