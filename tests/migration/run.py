@@ -336,7 +336,7 @@ def older_data(machine: Machine, program: str) -> None:
     redis.client()("ACL", "SETUSER", "few", "on", ">few", "+info", "+client|pause", "+replicaof")
     assert "lacks FLUSHDB. " in moon.kvctl("import", "--take-over", f"redis://few:few@{HOST}:{redis.port}", "--dry-run", fails=True)
     checks = json.loads(moon.kvctl("--json", *take_over, "--pause", "--dry-run"))["checks"]
-    assert {it["name"]: it["outcome"] for it in checks} == {"history": "ok", "pause": "ok", "sentinels": "ok", "restart": "warning"}
+    assert {it["name"]: it["outcome"] for it in checks} == {"history": "ok", "keys": "ok", "pause": "ok", "sentinels": "ok", "restart": "warning"}
 
     restart(["SET", "lost", "x" * 1000])
     for bytes_after_the_fork in (1, 5000):
