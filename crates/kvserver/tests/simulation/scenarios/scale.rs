@@ -82,7 +82,8 @@ fn thirty_two_shards_cost_what_the_manual_calculates() {
         cluster.await_moves();
         let nodes = cluster.machines();
         let comparisons = || nodes[0].metric(COMPARISONS) as usize;
-        time::sleep(Duration::from_secs(1));
+        // The metric exists from the first comparison on.
+        time::sleep(Duration::from_secs(6));
         let compared = comparisons();
         time::sleep(Duration::from_secs(5));
         assert!(comparisons() - compared <= 2 * SHARDS, "{} calls", comparisons() - compared);
