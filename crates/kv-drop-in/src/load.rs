@@ -232,7 +232,7 @@ impl Start {
             let (users, _) = self.plan.with_users(users, unix_time())?.remove(&gone, unix_time())?;
             Ok((Some(users), ()))
         };
-        record::change(run, &Password::default(), edit).map(drop)
+        record::change(run, &Password::default(), None, edit).map(drop)
     }
 
     /// Returns an RDB file with the keys of `source`.

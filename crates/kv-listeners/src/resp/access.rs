@@ -308,17 +308,13 @@ impl Access {
             // There are no users yet.
             return Ok(self.users());
         }
-        let record = record::read(|program| self.node.run_one(program, deadline))?;
-        let known = self.node.users();
-        if record == known {
-            let users = self.users.directory(known, &self.conf_password());
-            if users.is_readable() {
-                return Ok(users);
-            }
+        let conf = self.conf_password();
+        let applied = self.users.directory(self.node.users(), &conf);
+        let users = record::newest(|program| self.node.run_one(program, deadline), &conf, &applied)?;
+        if !Arc::ptr_eq(&users, &applied) {
+            self.ahead.note(&users);
+            self.note_change();
         }
-        let users = Arc::new(record::parse(record.as_ref(), &self.conf_password())?);
-        self.ahead.note(&users);
-        self.note_change();
         Ok(users)
     }
 
@@ -330,7 +326,7 @@ impl Access {
     ) -> Result<(Arc<Directory>, T), Error> {
         self.node.keeps_users()?;
         let run = |program| self.node.run_one(program, deadline);
-        let (users, result) = record::change(run, &self.conf_password(), edit)?;
+        let (users, result) = record::change(run, &self.conf_password(), Some(&self.users()), edit)?;
         self.ahead.note(&users);
         self.note_change();
         Ok((users, result))

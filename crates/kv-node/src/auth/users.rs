@@ -130,8 +130,8 @@ impl Auth {
             return Ok(self.known_users());
         }
         let options = RequestOptions::until(deadline);
-        let record = record::read(|program| self.dispatcher.execute_first(&[program], options).remove(0))?;
-        record::parse(record.as_ref(), &self.conf_password()).map(Arc::new)
+        let run = |program| self.dispatcher.execute_first(&[program], options).remove(0);
+        record::newest(run, &self.conf_password(), &self.known_users())
     }
 
     /// Checks the name and the password of a browser, if the user `default` needs a password.

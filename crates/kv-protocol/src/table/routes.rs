@@ -67,7 +67,7 @@ impl Route {
             Route::MultiShard if !is_whole => Route::Refused,
             Route::All | Route::MultiShard if !is_single => Route::Refused,
             // Each shard has a copy.
-            Route::Shared if is_single && row.name == "get" => Route::Any,
+            Route::Shared if is_single && matches!(row.name, "get" | "getrange") => Route::Any,
             route => route,
         }
     }

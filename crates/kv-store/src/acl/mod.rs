@@ -7,9 +7,10 @@
 //! ```
 //!
 //! All users are in one key, so that a change is one write on the condition that nothing else has
-//! changed them. The key goes through the log and into snapshots like any other. A connection
-//! checks its requests against the state of its own node. Scripts run at the leader, which checks
-//! their commands ([`Program::Limited`](kv_protocol::command::Program::Limited)).
+//! changed them. The key goes through the log and into snapshots like any other. Only the users
+//! whose bytes in that record have changed are parsed again. A connection checks its requests
+//! against the state of its own node. Scripts run at the leader, which checks their commands
+//! ([`Program::Limited`](kv_protocol::command::Program::Limited)).
 
 mod catalog;
 
@@ -22,13 +23,13 @@ mod user;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
-use kv_protocol::command::codec::{DecodeError, Reader, put_bytes, put_varint};
+use kv_protocol::command::codec::{DecodeError, put_bytes, put_varint, take_byte, take_bytes, take_varint};
 use kv_protocol::password::Password;
 
 pub use user::{Denied, User, hash};
@@ -53,37 +54,107 @@ pub struct Directory {
     /// Grows with each change. It is the time of the change, in milliseconds since 1970, unless a
     /// clock goes back.
     generation: u64,
-    /// By name. `default` is always there.
-    users: BTreeMap<Bytes, Arc<User>>,
+    /// Sorted by name. `default` is always there.
+    entries: Vec<Arc<Entry>>,
+}
+
+/// A user with its name, and with its part of the record.
+#[derive(Debug)]
+struct Entry {
+    name: Bytes,
+    user: Arc<User>,
+    stored: Vec<u8>,
+}
+
+impl Entry {
+    fn new(name: &[u8], user: User) -> Entry {
+        let (follows_conf, rules) = user.stored();
+        let mut stored = Vec::new();
+        put_bytes(&mut stored, name);
+        put_varint(&mut stored, user.since);
+        stored.push(u8::from(follows_conf));
+        put_varint(&mut stored, rules.len() as u64);
+        rules.iter().for_each(|rule| put_bytes(&mut stored, rule));
+        Entry { name: Bytes::copy_from_slice(name), user: Arc::new(user), stored }
+    }
+
+    /// Takes the next user from the `rest` of a record.
+    fn take(rest: &mut &[u8], conf: Option<&str>) -> Result<Entry, DecodeError> {
+        let start = *rest;
+        let name = Bytes::copy_from_slice(take_bytes(rest, "name", MAX_RULE_BYTES)?);
+        let since = take_varint(rest)?;
+        let follows_conf = match take_byte(rest)? {
+            flag @ (0 | 1) => flag == 1,
+            tag => return Err(DecodeError::Tag { what: "flag", tag }),
+        };
+        let count = take_count(rest, MAX_RULES)?;
+        let rules = (0..count).map(|_| take_bytes(rest, "rule", MAX_RULE_BYTES));
+        let user = User::restore(since, follows_conf, &rules.collect::<Result<Vec<_>, _>>()?, conf);
+        let user = user.map_err(|_| DecodeError::Tag { what: "rule", tag: 0 })?;
+        Ok(Entry { name, user: Arc::new(user), stored: start[..start.len() - rest.len()].to_vec() })
+    }
+}
+
+fn take_count(rest: &mut &[u8], limit: usize) -> Result<u64, DecodeError> {
+    match take_varint(rest)? {
+        value if value > limit as u64 => {
+            Err(DecodeError::TooLarge { what: "count", value, limit: limit as u64 })
+        }
+        count => Ok(count),
+    }
+}
+
+/// Takes the generation from the start of a record.
+fn take_generation(rest: &mut &[u8]) -> Result<u64, DecodeError> {
+    match take_byte(rest)? {
+        VERSION => take_varint(rest),
+        version => Err(DecodeError::Version(version)),
+    }
 }
 
 impl Directory {
+    /// A directory with only the user `default`.
+    fn of_default(generation: u64, user: User) -> Directory {
+        Directory { generation, entries: vec![Arc::new(Entry::new(DEFAULT, user))] }
+    }
+
     /// The users in a `record` that [`Directory::record`] gave; without one there is only
-    /// `default`. `conf` is the password of the conf file.
+    /// `default`. `conf` is the password of the conf file. The users that `known` has with the same
+    /// bytes are taken from there.
     ///
     /// # Errors
     /// The record is damaged, or that of a newer release.
-    fn read(record: Option<&Bytes>, conf: &Password) -> Result<Directory, DecodeError> {
+    fn read(
+        record: Option<&Bytes>,
+        conf: &Password,
+        known: Option<&Directory>,
+    ) -> Result<Directory, DecodeError> {
         let conf = conf.reveal();
-        let initial = (Bytes::from_static(DEFAULT), Arc::new(User::initial(conf)));
-        let mut directory = Directory { generation: 0, users: BTreeMap::from([initial]) };
-        let Some(record) = record else { return Ok(directory) };
-        let mut reader = Reader::new(record.clone());
-        match reader.byte()? {
-            VERSION => {}
-            version => return Err(DecodeError::Version(version)),
+        let Some(record) = record else { return Ok(Directory::of_default(0, User::initial(conf))) };
+        let mut rest = &record[..];
+        let mut directory = Directory { generation: take_generation(&mut rest)?, entries: Vec::new() };
+        let mut known = known.map_or(&[][..], |known| &known.entries);
+        for _ in 0..take_count(&mut rest, MAX_USERS)? {
+            let name = take_bytes(&mut { rest }, "name", MAX_RULE_BYTES)?;
+            known = &known[known.iter().take_while(|entry| &entry.name[..] < name).count()..];
+            // The password of the conf file may have changed.
+            let is_next = |entry: &Entry| !entry.user.follows_conf && rest.starts_with(&entry.stored);
+            if let [entry, others @ ..] = known
+                && is_next(entry)
+            {
+                rest = &rest[entry.stored.len()..];
+                known = others;
+                directory.insert(Arc::clone(entry));
+            } else {
+                directory.insert(Arc::new(Entry::take(&mut rest, conf)?));
+            }
         }
-        directory.generation = reader.varint()?;
-        let users = reader.list(MAX_USERS, |reader| {
-            let name = Bytes::copy_from_slice(&reader.bytes("name", MAX_RULE_BYTES)?);
-            let since = reader.varint()?;
-            let follows_conf = reader.flag()?;
-            let rules = reader.list(MAX_RULES, |reader| reader.bytes("rule", MAX_RULE_BYTES))?;
-            let user = User::restore(since, follows_conf, &rules, conf);
-            Ok((name, Arc::new(user.map_err(|_| DecodeError::Tag { what: "rule", tag: 0 })?)))
-        })?;
-        reader.finish()?;
-        directory.users.extend(users);
+        if !rest.is_empty() {
+            return Err(DecodeError::Trailing(rest.len()));
+        }
+        if directory.user(DEFAULT).is_none() {
+            directory.insert(Arc::new(Entry::new(DEFAULT, User::initial(conf))));
+        }
         Ok(directory)
     }
 
@@ -91,16 +162,26 @@ impl Directory {
     pub fn record(&self) -> Bytes {
         let mut out = vec![VERSION];
         put_varint(&mut out, self.generation);
-        put_varint(&mut out, self.users.len() as u64);
-        for (name, user) in &self.users {
-            let (follows_conf, rules) = user.stored();
-            put_bytes(&mut out, name);
-            put_varint(&mut out, user.since);
-            out.push(u8::from(follows_conf));
-            put_varint(&mut out, rules.len() as u64);
-            rules.iter().for_each(|rule| put_bytes(&mut out, rule));
-        }
+        put_varint(&mut out, self.entries.len() as u64);
+        out.reserve_exact(self.entries.iter().map(|entry| entry.stored.len()).sum());
+        self.entries.iter().for_each(|entry| out.extend_from_slice(&entry.stored));
         Bytes::from(out)
+    }
+
+    /// Returns the index of a user, or the index at which it belongs.
+    fn find(&self, name: &[u8]) -> Result<usize, usize> {
+        self.entries.binary_search_by(|entry| entry.name[..].cmp(name))
+    }
+
+    /// Adds a user, in place of one with its name.
+    fn insert(&mut self, entry: Arc<Entry>) {
+        if self.entries.last().is_none_or(|last| last.name < entry.name) {
+            return self.entries.push(entry);
+        }
+        match self.find(&entry.name) {
+            Ok(index) => self.entries[index] = entry,
+            Err(index) => self.entries.insert(index, entry),
+        }
     }
 
     /// Whether these are the users of a record, and not what stands for one that cannot be read.
@@ -115,41 +196,41 @@ impl Directory {
 
     /// The user with a name.
     pub fn user(&self, name: &[u8]) -> Option<&Arc<User>> {
-        self.users.get(name)
+        self.find(name).ok().map(|index| &self.entries[index].user)
     }
 
     /// The user of connections that have not logged in.
     pub fn default_user(&self) -> &Arc<User> {
-        &self.users[DEFAULT]
+        self.user(DEFAULT).expect("each directory has the user default")
     }
 
     /// Names and users, sorted by name.
     pub fn users(&self) -> impl ExactSizeIterator<Item = (&Bytes, &Arc<User>)> {
-        self.users.iter()
+        self.entries.iter().map(|entry| (&entry.name, &entry.user))
     }
 
     /// The user that a name and a password belong to. Takes as long for any two passwords of one
     /// length.
     pub fn log_in(&self, name: &[u8], password: &[u8]) -> Option<&Arc<User>> {
         let hash = user::hash(password);
-        self.users.get(name).filter(|user| user.admits(&hash))
+        self.user(name).filter(|user| user.admits(&hash))
     }
 
     /// Returns a copy of the directory for its next change. `now` is the time since 1970.
     fn next(&self, now: Duration) -> Directory {
         let now = now.as_millis() as u64;
-        Directory { generation: now.max(self.generation.saturating_add(1)), users: self.users.clone() }
+        Directory { generation: now.max(self.generation.saturating_add(1)), entries: self.entries.clone() }
     }
 
     /// The users after all of them have been replaced.
     fn replaced_by(&self, others: &Directory, now: Duration) -> Directory {
-        Directory { users: others.users.clone(), ..self.next(now) }
+        Directory { entries: others.entries.clone(), ..self.next(now) }
     }
 
     /// The users after `default` has got all rights, and the password of the conf file.
     pub(crate) fn unlock(&self, now: Duration) -> Directory {
         let mut directory = self.next(now);
-        directory.users.insert(Bytes::from_static(DEFAULT), Arc::new(User::initial(None)));
+        directory.insert(Arc::new(Entry::new(DEFAULT, User::initial(None))));
         directory
     }
 
@@ -163,7 +244,7 @@ impl Directory {
         }
         let rules = whole_selectors(rules)?;
         let mut directory = self.next(now);
-        let mut changed = match self.users.get(name) {
+        let mut changed = match self.user(name) {
             Some(user) => User::clone(user),
             None => User::new(directory.generation),
         };
@@ -180,12 +261,14 @@ impl Directory {
                 return Err(format!("Error in ACL SETUSER modifier '{shown}': {error}"));
             }
         }
-        directory.users.insert(Bytes::copy_from_slice(name), Arc::new(changed));
+        let entry = Entry::new(name, changed);
         // The rules of earlier requests count, too. A record that cannot be read would lock all
         // clients out.
-        match Directory::read(Some(&directory.record()), &Password::default()) {
-            Ok(_) => Ok(directory),
-            Err(_) => Err("too many rules, or too long ones".to_owned()),
+        let is_readable = Entry::take(&mut &entry.stored[..], None).is_ok();
+        directory.insert(Arc::new(entry));
+        match is_readable && directory.entries.len() <= MAX_USERS {
+            true => Ok(directory),
+            false => Err("too many rules, or too long ones".to_owned()),
         }
     }
 
@@ -198,7 +281,9 @@ impl Directory {
             return Err("The 'default' user cannot be removed".to_owned());
         }
         let mut directory = self.next(now);
-        let count = names.iter().filter(|name| directory.users.remove(&name[..]).is_some()).count();
+        let names = BTreeSet::from_iter(names.iter().map(Vec::as_slice));
+        directory.entries.retain(|entry| !names.contains(&entry.name[..]));
+        let count = self.entries.len() - directory.entries.len();
         Ok((directory, count))
     }
 }
@@ -246,17 +331,17 @@ impl Cache {
             (Some(one), Some(other)) => one.as_ptr() == other.as_ptr() && one.len() == other.len(),
             (one, other) => one.is_none() && other.is_none(),
         };
-        let known = self.0.lock(|last| {
-            let known = last.as_ref().filter(|(record, password, _)| is_same(record) && password == conf);
-            known.map(|(.., directory)| Arc::clone(directory))
+        let last = self.0.lock(|last| {
+            let (record, password, directory) = last.as_ref()?;
+            Some((is_same(record) && password == conf, Arc::clone(directory)))
         });
-        if let Some(known) = known {
-            return known;
-        }
-        let directory = Directory::read(record.as_ref(), conf).unwrap_or_else(|error| {
+        let known = match last {
+            Some((true, directory)) => return directory,
+            other => other.map(|(_, directory)| directory),
+        };
+        let directory = Directory::read(record.as_ref(), conf, known.as_deref()).unwrap_or_else(|error| {
             tracing::error!(target: "kvserver::acl", %error, "the users cannot be read: only a newer release can log clients in");
-            let default = (Bytes::from_static(DEFAULT), Arc::new(User::new(0)));
-            Directory { generation: UNREADABLE, users: BTreeMap::from([default]) }
+            Directory::of_default(UNREADABLE, User::new(0))
         });
         let directory = Arc::new(directory);
         let old = self.0.lock(|last| last.replace((record, conf.clone(), Arc::clone(&directory))));

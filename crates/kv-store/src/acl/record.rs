@@ -7,22 +7,41 @@ use bytes::Bytes;
 use kv_protocol::command::{Call, Error, Program, Reply, Watched};
 use kv_protocol::password::Password;
 
-use super::Directory;
+use super::{Directory, take_generation};
 use crate::keyspace::{RESERVED_DATABASE, USERS};
 
 /// How often a change is tried while others change the users, too.
 const TRIES: usize = 1000;
 
-/// Reads the record of the users. `run` executes a program at the leader.
+/// The offset of the last byte that the generation may have in a record.
+const GENERATION_END: &str = "10";
+
+/// Returns the users that the leader knows. `run` executes a program there. If they are the `known`
+/// ones, only the start of the record travels.
 ///
 /// # Errors
-/// Those of `run`.
-pub fn read(run: impl FnOnce(Program) -> Result<Reply, Error>) -> Result<Option<Bytes>, Error> {
-    match run(Program::Single(call("GET", None)))? {
-        Reply::Bulk(record) => Ok(Some(record)),
-        Reply::Null => Ok(None),
-        reply => Err(unexpected(&reply)),
+/// Those of `run` and of [`parse`].
+pub fn newest(
+    run: impl Fn(Program) -> Result<Reply, Error>,
+    conf: &Password,
+    known: &Arc<Directory>,
+) -> Result<Arc<Directory>, Error> {
+    let mut start = call("GETRANGE", None);
+    start.words.extend(["0".into(), GENERATION_END.into()]);
+    let generation = match run(Program::Single(start))? {
+        Reply::Bulk(start) if start.is_empty() => Ok(0),
+        Reply::Bulk(start) => take_generation(&mut &start[..]),
+        reply => return Err(unexpected(&reply)),
+    };
+    if generation.is_ok_and(|it| it == known.generation) && known.is_readable() {
+        return Ok(Arc::clone(known));
     }
+    let record = match run(Program::Single(call("GET", None)))? {
+        Reply::Bulk(record) => Some(record),
+        Reply::Null => None,
+        reply => return Err(unexpected(&reply)),
+    };
+    parse_beside(record.as_ref(), conf, Some(known)).map(Arc::new)
 }
 
 /// The users in a record. `conf` is the password of the conf file.
@@ -30,23 +49,32 @@ pub fn read(run: impl FnOnce(Program) -> Result<Reply, Error>) -> Result<Option<
 /// # Errors
 /// [`Error::Rejected`] if it cannot be read.
 pub fn parse(record: Option<&Bytes>, conf: &Password) -> Result<Directory, Error> {
-    Directory::read(record, conf).map_err(|error| Error::Rejected {
+    parse_beside(record, conf, None)
+}
+
+fn parse_beside(
+    record: Option<&Bytes>,
+    conf: &Password,
+    known: Option<&Directory>,
+) -> Result<Directory, Error> {
+    Directory::read(record, conf, known).map_err(|error| Error::Rejected {
         message: format!("the users cannot be read ({error}): a newer release may have written them"),
     })
 }
 
 /// Changes the users. `edit` is asked again if others have changed them meanwhile. It gives `None`
-/// in place of the users if there is nothing to change.
+/// in place of the users if there is nothing to change. The `known` users are not parsed again.
 ///
 /// # Errors
-/// That of `edit` as [`Error::Rejected`], and those of [`read`] and [`parse`]. Then nothing is
+/// That of `edit` as [`Error::Rejected`], and those of `run` and [`parse`]. Then nothing is
 /// changed.
 pub fn change<T>(
     run: impl Fn(Program) -> Result<Reply, Error>,
     conf: &Password,
+    known: Option<&Directory>,
     edit: impl Fn(&Directory) -> Result<(Option<Directory>, T), String>,
 ) -> Result<(Arc<Directory>, T), Error> {
-    change_parsed(run, |record| parse(record, conf), edit)
+    change_parsed(run, |record| parse_beside(record, conf, known), edit)
 }
 
 /// Gives the user `default` its initial rights, see [`Directory::unlock`]. Other users stay as they
@@ -84,7 +112,7 @@ pub fn replace(
 ) -> Result<(), Error> {
     let conf = Password::default();
     let others = parse(Some(record), &conf)?;
-    change(run, &conf, |users| Ok((Some(users.replaced_by(&others, now)), ()))).map(drop)
+    change(run, &conf, None, |users| Ok((Some(users.replaced_by(&others, now)), ()))).map(drop)
 }
 
 fn change_parsed<T>(

@@ -15,7 +15,7 @@ fn rules(line: &str) -> Vec<Vec<u8>> {
 }
 
 fn initial() -> Directory {
-    Directory::read(None, &Password::default()).unwrap()
+    Directory::read(None, &Password::default(), None).unwrap()
 }
 
 fn shown(users: &Directory, name: &str) -> String {
@@ -25,7 +25,7 @@ fn shown(users: &Directory, name: &str) -> String {
 /// What `ACL LIST` shows after some rules.
 fn after(line: &str) -> String {
     let users = initial().change(b"u", &rules(line), NOW).unwrap_or_else(|error| panic!("{line}: {error}"));
-    let again = Directory::read(Some(&users.record()), &Password::default()).unwrap();
+    let again = Directory::read(Some(&users.record()), &Password::default(), None).unwrap();
     assert_eq!(shown(&users, "u"), shown(&again, "u"), "the log has another user");
     shown(&users, "u")
 }
@@ -110,7 +110,8 @@ fn a_request_is_allowed_by_the_rules_of_one_set() {
 
 #[test]
 fn the_default_user_has_the_password_of_the_conf_file_until_it_gets_another_one() {
-    let read = |record: Option<&Bytes>, conf: &str| Directory::read(record, &Password::new(conf)).unwrap();
+    let read =
+        |record: Option<&Bytes>, conf: &str| Directory::read(record, &Password::new(conf), None).unwrap();
     let users = read(None, "one");
     assert!(users.log_in(DEFAULT, b"one").is_some() && users.log_in(DEFAULT, b"two").is_none());
     let record = users.change(DEFAULT, &rules("-flushall"), NOW).unwrap().record();
@@ -150,7 +151,7 @@ fn rules_of_a_newer_release_are_kept() {
     let mut record = initial().change(b"u", &rules("+get"), NOW).unwrap().record().to_vec();
     let index = record.windows(4).position(|part| part == b"+get").unwrap();
     record[index + 1..index + 4].copy_from_slice(b"new");
-    let users = Directory::read(Some(&record.into()), &Password::default()).unwrap();
+    let users = Directory::read(Some(&record.into()), &Password::default(), None).unwrap();
     assert_eq!(shown(&users, "u"), "user u off sanitize-payload resetchannels -@all +new");
 }
 
@@ -175,7 +176,7 @@ fn rules_of_an_older_release_can_be_read() {
     );
     let record = initial().change(b"u", &rules("+@all -getdel"), NOW).unwrap().record();
     let record = replaced(&record, "-getdel", "-get|ab");
-    let users = Directory::read(Some(&record), &Password::default()).unwrap();
+    let users = Directory::read(Some(&record), &Password::default(), None).unwrap();
     assert_eq!(shown(&users, "u"), "user u off sanitize-payload resetchannels +@all -get|ab");
 }
 
@@ -202,13 +203,13 @@ fn users_that_cannot_be_read_are_not_replaced() {
         })
     };
     let edit = |users: &Directory| Ok((Some(users.unlock(NOW)), ()));
-    let error = record::change(run, &Password::default(), edit).unwrap_err().to_string();
+    let error = record::change(run, &Password::default(), None, edit).unwrap_err().to_string();
     assert!(error.starts_with("the users cannot be read"), "{error}");
     let error = record::unlock(run, false, NOW).unwrap_err().to_string();
     assert!(error.contains("--delete-unreadable"), "{error}");
     assert!(written.borrow().is_empty());
     record::unlock(run, true, NOW).unwrap();
-    let users = Directory::read(written.borrow().first(), &Password::default()).unwrap();
+    let users = Directory::read(written.borrow().first(), &Password::default(), None).unwrap();
     assert!(users.default_user().is_free() && users.default_user().is_open());
 }
 
@@ -237,4 +238,42 @@ fn the_check_of_many_keys_against_many_rules_yields() {
     let line = format!("MGET{}", numbered("k", 500));
     let turns = turns_during(move || assert!(may(&users, &line)));
     assert!(turns >= 4, "{turns} turns");
+}
+
+#[test]
+fn only_the_users_that_have_changed_are_parsed_again() {
+    let add = |users: Directory, name: &str| users.change(name.as_bytes(), &rules("on +get"), NOW).unwrap();
+    let cache = Cache::default();
+    let before = ["a", "b", "c", "e", "f", "g", "h"].into_iter().fold(initial(), add);
+    let before = cache.directory(Some(before.record()), &Password::new("one"));
+    let changed = add(before.change(b"b", &rules("+set"), NOW).unwrap(), "ee");
+    let changed = changed.remove(&rules("f"), NOW).unwrap().0;
+    let after = cache.directory(Some(changed.record()), &Password::new("two"));
+    let is_kept = |name: &&str| {
+        Arc::ptr_eq(before.user(name.as_bytes()).unwrap(), after.user(name.as_bytes()).unwrap())
+    };
+    assert_eq!(
+        Vec::from_iter(["a", "b", "c", "e", "g", "h"].into_iter().filter(is_kept)),
+        ["a", "c", "e", "g", "h"]
+    );
+    assert_eq!(after.record(), changed.record());
+    assert!(shown(&after, "b").ends_with("+get +set") && after.user(b"f").is_none());
+    assert!(after.log_in(DEFAULT, b"two").is_some() && after.log_in(DEFAULT, b"one").is_none());
+}
+
+#[test]
+fn the_leader_sends_all_users_only_if_they_have_changed() {
+    let known = Arc::new(initial().change(b"u", &rules("on"), NOW).unwrap());
+    let newest = |record: Bytes| {
+        let whole_reads = std::cell::Cell::new(0);
+        let run = |program: Program| {
+            let is_whole = program.calls()[0].words.len() == 2;
+            whole_reads.set(whole_reads.get() + u32::from(is_whole));
+            Ok(Reply::Bulk(if is_whole { record.clone() } else { record.slice(..11) }))
+        };
+        let users = record::newest(run, &Password::default(), &known).unwrap();
+        (users.users().len(), whole_reads.get())
+    };
+    assert_eq!(newest(known.record()), (2, 0));
+    assert_eq!(newest(known.change(b"v", &[], NOW).unwrap().record()), (3, 1));
 }

@@ -64,7 +64,7 @@ pub struct User {
     /// Hashes.
     passwords: Vec<String>,
     /// The password is that of the conf file, which is not part of the replicated state.
-    follows_conf: bool,
+    pub(super) follows_conf: bool,
     rights: Selector,
     /// Further sets of rules. A request is allowed if one of all sets allows it.
     selectors: Vec<Selector>,
@@ -164,7 +164,7 @@ impl User {
     pub(super) fn restore(
         since: u64,
         follows_conf: bool,
-        rules: &[Bytes],
+        rules: &[&[u8]],
         conf: Option<&str>,
     ) -> Result<User, &'static str> {
         let mut user = User::new(since);
