@@ -29,7 +29,7 @@ const ROWS: &[(&str, Action, &str)] = &[
     ("unixsocketgroup", Ignore, "Give the directory of the socket that group, and the setgid bit."),
     ("protected-mode", Translate, "Use `protected_mode=on`."),
     ("requirepass", Translate, "Use `password_file=FILE` or `password=PASSWORD`."),
-    ("user aclfile acl-pubsub-default", Translate, "Run `ACL SETUSER` once. Users are replicated and persistent."),
+    ("user aclfile", Translate, "Run `ACL SETUSER` once. Users are replicated and persistent."),
     ("masterauth masteruser primaryauth primaryuser", Ignore, "Use `cluster_secret=SECRET`: nodes authenticate each other with it."),
     ("dir", Translate, "Use `data=DIRECTORY`."),
     ("dbfilename", Translate, "Load an RDB file with `kvctl import`. `SAVE` and `BGSAVE` write `rdb_file=FILE`."),
@@ -85,7 +85,7 @@ const ROWS: &[(&str, Action, &str)] = &[
       cluster-manual-failover-timeout cluster-migration-* cluster-port cluster-preferred-* cluster-replica-* cluster-require-* \
       cluster-slave-* cluster-slot-* slot-migration-*", Ignore, "Remove it: shards have no such setting."),
     ("maxmemory-policy notify-keyspace-events slowlog-log-slower-than slowlog-max-len latency-monitor-threshold \
-      busy-reply-threshold lua-time-limit tracking-table-max-keys acllog-max-len", Translate,
+      busy-reply-threshold lua-time-limit tracking-table-max-keys acllog-max-len acl-pubsub-default", Translate,
         "Use the same name with `_`, as in `maxmemory_policy=allkeys-lru`. `lua-time-limit` is `busy_reply_threshold=MS`."),
     ("commandlog-*", Ignore, "Set `slowlog-log-slower-than` and `slowlog-max-len`: there is only the slow log."),
     ("databases", Translate, "Remove it: there are always 16 databases."),

@@ -236,7 +236,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     + activedefrag: bool = "on", "on or off", switch,
         "Whether the node defragments its memory when the resident size exceeds what it counts. Without that, values that change in size can take several times max_memory. CONFIG SET activedefrag changes it for one node, until its restart.";
     + maxmemory_policy: Option<Stored> = "", "a policy of Redis, empty for noeviction", declared("maxmemory-policy"),
-        "Which keys are evicted at max_memory, such as allkeys-lru. This key and the next seven are settings of CONFIG SET. A value of CONFIG SET or of a restore takes precedence over the file, also after a restart. CONFIG SET with the value of the file makes the file apply again. Equal on all nodes.";
+        "Which keys are evicted at max_memory, such as allkeys-lru. This key and the next eight are settings of CONFIG SET. A value of CONFIG SET or of a restore takes precedence over the file, also after a restart. CONFIG SET with the value of the file makes the file apply again. Equal on all nodes.";
     + notify_keyspace_events: Option<Stored> = "", "letters of Redis, empty for none", declared("notify-keyspace-events"),
         "The classes of keyspace notifications, such as Ex for expired keys.";
     + slowlog_log_slower_than: Option<Stored> = "", "microseconds, -1 for never, empty for 10000", declared("slowlog-log-slower-than"),
@@ -251,6 +251,8 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "Most keys that a node tracks for client-side caching.";
     + acllog_max_len: Option<Stored> = "", "entries, 0 to 10000, empty for 128", declared("acllog-max-len"),
         "The length of ACL LOG.";
+    + acl_pubsub_default: Option<Stored> = "", "allchannels, or empty for resetchannels", declared("acl-pubsub-default"),
+        "The channels that ACL SETUSER gives a new user, a user after the rule reset, and a new selector. Existing users keep their channels.";
     max_inflight_bytes: usize = "256MiB", "bytes, 1MiB to 16GiB", bytes(1 << 20, 16 << 30),
         "Bytes of writes appended by a leader and not yet committed; beyond it writes are refused as overloaded.";
     max_frame_bytes: usize = "64MiB", "bytes, 1MiB to 1GiB", bytes(1 << 20, 1 << 30),
@@ -301,6 +303,7 @@ impl Settings {
             self.busy_reply_threshold,
             self.tracking_table_max_keys,
             self.acllog_max_len,
+            self.acl_pubsub_default,
         ])
     }
 

@@ -18,6 +18,11 @@ pub const POLICY_NAMES: [&str; 8] = [
     "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl",
 ];
 
+/// The channels of new users, as an index in [`CHANNELS_NAMES`].
+pub const CHANNELS_SETTING: &str = "acl-pubsub-default";
+
+pub const CHANNELS_NAMES: [&str; 2] = ["resetchannels", "allchannels"];
+
 /// A setting whose value is a plain number.
 pub struct Row {
     /// It is kept under the first one.
@@ -63,6 +68,11 @@ pub fn stored_setting(name: &str, value: Option<&str>) -> Result<(&'static str, 
                 value.map_or(Some(0), index).ok_or("is not a policy such as noeviction or allkeys-lru")?;
             Ok((POLICY_SETTING, index as i64))
         }
+        (CHANNELS_SETTING, _) => {
+            let index = |text: &str| CHANNELS_NAMES.iter().position(|name| text.eq_ignore_ascii_case(name));
+            let index = value.map_or(Some(0), index).ok_or("must be one of: allchannels, resetchannels")?;
+            Ok((CHANNELS_SETTING, index as i64))
+        }
         (EVENTS_SETTING, _) => {
             let events = Events::parse(value.unwrap_or_default().as_bytes());
             Ok((EVENTS_SETTING, events.ok_or("has other letters than Ag$lshzxeKEtmdn")?.0.into()))
@@ -96,6 +106,7 @@ impl fmt::Display for Stored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.name {
             POLICY_SETTING => f.write_str(POLICY_NAMES.get(self.value as usize).unwrap_or(&POLICY_NAMES[0])),
+            CHANNELS_SETTING => f.write_str(CHANNELS_NAMES[usize::from(self.value == 1)]),
             EVENTS_SETTING => f.write_str(&Events(self.value as u16).letters()),
             _ => self.value.fmt(f),
         }
@@ -119,7 +130,7 @@ pub(crate) fn declared(name: &'static str) -> impl Fn(&str) -> Result<Option<Sto
 
 /// The settings that a configuration file declares, but for `max_memory`.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Declared(pub(crate) [Option<Stored>; ROWS.len() + 2]);
+pub struct Declared(pub(crate) [Option<Stored>; ROWS.len() + 3]);
 
 impl Declared {
     #[inline]

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kv_config::redis::{self, Action};
-use kv_config::stored::{MEMORY_SETTING, Stored, stored_setting};
+use kv_config::stored::{CHANNELS_SETTING, MEMORY_SETTING, Stored, stored_setting};
 use kv_config::{self, Config, ENVIRONMENT_PREFIX, Origin, Password, quote};
 use kv_listeners::resp::memory;
 use kv_node::storage::directory;
 use kv_process::sorting::SharedSort as _;
 use kv_protocol::text;
-use kv_store::acl::{Directory, record};
+use kv_store::acl::{DefaultChannels, Directory, record};
 use kv_store::redis::renames::Renames;
 use raft_core::core::NodeId;
 
@@ -118,7 +118,6 @@ pub struct Plan {
     acl_file: Option<PathBuf>,
     /// The rules of each declared user.
     pub(crate) users: BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
-    has_all_channels: bool,
     /// The settings that are kept with the data.
     pub(crate) settings: BTreeMap<&'static str, i64>,
     ignored: BTreeSet<String>,
@@ -163,7 +162,6 @@ impl Plan {
             pid_file: None,
             acl_file: None,
             users: BTreeMap::new(),
-            has_all_channels: false,
             settings: BTreeMap::new(),
             ignored: BTreeSet::new(),
             disables_append_only: false,
@@ -328,11 +326,11 @@ impl Plan {
     /// # Errors
     /// A rule is wrong.
     pub(crate) fn with_users(&self, users: &Directory, now: Duration) -> Result<Directory, String> {
-        let first: &[&str] = if self.has_all_channels { &["reset", "allchannels"] } else { &["reset"] };
+        let channels = DefaultChannels::of_setting(self.settings.get(CHANNELS_SETTING).copied());
         self.users.iter().try_fold(users.clone(), |users, (name, rules)| {
-            let rules = Vec::from_iter(first.iter().copied().map(Vec::from).chain(rules.iter().cloned()));
+            let rules = Vec::from_iter([b"reset".to_vec()].into_iter().chain(rules.iter().cloned()));
             users
-                .change(name, &rules, now)
+                .change(name, &rules, channels, now)
                 .map_err(|problem| format!("user {}: {problem}", name.escape_ascii()))
         })
     }
@@ -448,9 +446,6 @@ impl Plan {
                 _ = self.keys.insert("password".into(), format!("'{}'", value.replace('\'', "''")))
             }
             "aclfile" => self.acl_file = optional_path(value),
-            "acl-pubsub-default" => {
-                self.has_all_channels = choice(value, ["allchannels", "resetchannels"])? == 0
-            }
             "dir" => self.directory.push(value),
             "dbfilename" => self.rdb_name = file_name(value)?,
             "appenddirname" => self.append_only_names[0] = file_name(value)?,

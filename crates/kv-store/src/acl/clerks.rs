@@ -199,9 +199,9 @@ mod tests {
 
     fn rights(rules: &str) -> Rights {
         let rules: Vec<Vec<u8>> = format!("on >pw {rules}").split(' ').map(Vec::from).collect();
-        let users = Directory::read(None, &Password::default())
+        let users = Directory::read(None, &Password::default(), None)
             .unwrap()
-            .change(b"u", &rules, std::time::Duration::ZERO)
+            .change(b"u", &rules, crate::acl::DefaultChannels::None, std::time::Duration::ZERO)
             .unwrap();
         Rights::of(&users, &Bytes::from("u"), &super::super::hash(b"pw")).unwrap()
     }

@@ -32,7 +32,7 @@ use fiber_runtime::sync::Spin;
 use kv_protocol::command::codec::{DecodeError, put_bytes, put_varint, take_byte, take_bytes, take_varint};
 use kv_protocol::password::Password;
 
-pub use user::{Denied, User, hash};
+pub use user::{DefaultChannels, Denied, User, hash};
 
 /// The user of connections that have not logged in.
 pub const DEFAULT: &[u8] = b"default";
@@ -238,7 +238,13 @@ impl Directory {
     ///
     /// # Errors
     /// The text of the error, if a rule is wrong. It does not show passwords.
-    pub fn change(&self, name: &[u8], rules: &[Vec<u8>], now: Duration) -> Result<Directory, String> {
+    pub fn change(
+        &self,
+        name: &[u8],
+        rules: &[Vec<u8>],
+        channels: DefaultChannels,
+        now: Duration,
+    ) -> Result<Directory, String> {
         if name.iter().any(|byte| user::is_space(*byte)) {
             return Err("Usernames can't contain spaces or null characters".to_owned());
         }
@@ -246,13 +252,14 @@ impl Directory {
         let mut directory = self.next(now);
         let mut changed = match self.user(name) {
             Some(user) => User::clone(user),
-            None => User::new(directory.generation),
+            None => User::created(directory.generation, channels),
         };
         if rules.len() > MAX_RULES || name.len() > MAX_RULE_BYTES {
             return Err("too many rules".to_owned());
         }
         for rule in &rules {
-            let error = if rule.len() > MAX_RULE_BYTES { Err("Syntax error") } else { changed.apply(rule) };
+            let error =
+                if rule.len() > MAX_RULE_BYTES { Err("Syntax error") } else { changed.apply(rule, channels) };
             if let Err(error) = error {
                 let shown = match rule.first() {
                     Some(b'<' | b'>') => format!("{}(password)", char::from(rule[0])),

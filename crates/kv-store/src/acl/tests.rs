@@ -9,6 +9,7 @@ use super::*;
 use crate::machine::tests::turns::turns_during;
 
 const NOW: Duration = Duration::from_secs(1_700_000_000);
+const NONE: DefaultChannels = DefaultChannels::None;
 
 fn rules(line: &str) -> Vec<Vec<u8>> {
     line.split(' ').map(|rule| rule.as_bytes().to_vec()).collect()
@@ -24,7 +25,8 @@ fn shown(users: &Directory, name: &str) -> String {
 
 /// What `ACL LIST` shows after some rules.
 fn after(line: &str) -> String {
-    let users = initial().change(b"u", &rules(line), NOW).unwrap_or_else(|error| panic!("{line}: {error}"));
+    let users =
+        initial().change(b"u", &rules(line), NONE, NOW).unwrap_or_else(|error| panic!("{line}: {error}"));
     let again = Directory::read(Some(&users.record()), &Password::default(), None).unwrap();
     assert_eq!(shown(&users, "u"), shown(&again, "u"), "the log has another user");
     shown(&users, "u")
@@ -70,26 +72,29 @@ fn rules_of_redis_8_and_valkey_9_are_taken_unless_they_limit_databases() {
     assert_eq!(after("alldbs +@all"), "user u off sanitize-payload resetchannels +@all");
     let newer = "+@all -hgetdel -vadd -commandlog|get -cluster|slot-stats -@json";
     assert_eq!(after(newer), format!("user u off sanitize-payload resetchannels {newer}"));
-    let users = initial().change(b"u", &rules(&format!("~* {newer}")), NOW).unwrap();
+    let users = initial().change(b"u", &rules(&format!("~* {newer}")), NONE, NOW).unwrap();
     assert!(may(&users, "HGETEX h FIELDS 1 f") && !may(&users, "HGETDEL h FIELDS 1 f"));
     for rule in ["db=0,1", "resetdbs"] {
-        let error = initial().change(b"u", &rules(rule), NOW).unwrap_err();
+        let error = initial().change(b"u", &rules(rule), NONE, NOW).unwrap_err();
         assert!(error.contains("cannot be limited to databases"), "{error}");
     }
 }
 
 #[test]
 fn errors_do_not_show_passwords() {
-    let error = initial().change(b"u", &rules("<secret"), NOW).unwrap_err();
+    let error = initial().change(b"u", &rules("<secret"), NONE, NOW).unwrap_err();
     assert!(!error.contains("secret") && error.contains("does not exist"), "{error}");
-    assert!(initial().change(b"u", &rules("(+get"), NOW).unwrap_err().starts_with("Unmatched parenthesis"));
-    assert!(initial().change(b"a b", &[], NOW).is_err());
+    assert!(
+        initial().change(b"u", &rules("(+get"), NONE, NOW).unwrap_err().starts_with("Unmatched parenthesis")
+    );
+    assert!(initial().change(b"a b", &[], NONE, NOW).is_err());
 }
 
 #[test]
 fn a_request_is_allowed_by_the_rules_of_one_set() {
-    let users =
-        initial().change(b"u", &rules("+get +select|1 ~a* %R~r* (+set %W~w*) (+client|id)"), NOW).unwrap();
+    let users = initial()
+        .change(b"u", &rules("+get +select|1 ~a* %R~r* (+set %W~w*) (+client|id)"), NONE, NOW)
+        .unwrap();
     for (line, expected) in [
         ("GET a1", true),
         ("GET r1", true),
@@ -114,28 +119,28 @@ fn the_default_user_has_the_password_of_the_conf_file_until_it_gets_another_one(
         |record: Option<&Bytes>, conf: &str| Directory::read(record, &Password::new(conf), None).unwrap();
     let users = read(None, "one");
     assert!(users.log_in(DEFAULT, b"one").is_some() && users.log_in(DEFAULT, b"two").is_none());
-    let record = users.change(DEFAULT, &rules("-flushall"), NOW).unwrap().record();
+    let record = users.change(DEFAULT, &rules("-flushall"), NONE, NOW).unwrap().record();
     let changed = read(Some(&record), "two");
     assert!(changed.log_in(DEFAULT, b"two").is_some() && changed.log_in(DEFAULT, b"one").is_none());
     assert!(read(Some(&record), "").default_user().is_open());
-    let record = changed.change(DEFAULT, &rules(">three"), NOW).unwrap().record();
+    let record = changed.change(DEFAULT, &rules(">three"), NONE, NOW).unwrap().record();
     let own = read(Some(&record), "four");
     assert!(own.log_in(DEFAULT, b"three").is_some() && own.log_in(DEFAULT, b"two").is_some());
     assert!(own.log_in(DEFAULT, b"four").is_none());
-    let record = own.change(DEFAULT, &rules("reset"), NOW).unwrap().unlock(NOW).record();
+    let record = own.change(DEFAULT, &rules("reset"), NONE, NOW).unwrap().unlock(NOW).record();
     let unlocked = read(Some(&record), "four");
     assert!(unlocked.log_in(DEFAULT, b"four").is_some() && unlocked.default_user().is_free());
 }
 
 #[test]
 fn a_user_that_is_off_or_deleted_cannot_log_in() {
-    let users = initial().change(b"u", &rules("on >p"), NOW).unwrap();
+    let users = initial().change(b"u", &rules("on >p"), NONE, NOW).unwrap();
     assert!(users.log_in(b"u", b"p").is_some() && users.log_in(b"u", b"q").is_none());
-    assert!(users.change(b"u", &rules("off"), NOW).unwrap().log_in(b"u", b"p").is_none());
+    assert!(users.change(b"u", &rules("off"), NONE, NOW).unwrap().log_in(b"u", b"p").is_none());
     let (without, count) = users.remove(&rules("u nobody"), NOW).unwrap();
     assert_eq!((count, without.log_in(b"u", b"p").is_none()), (1, true));
     assert!(users.remove(&rules("u default"), NOW).is_err());
-    let another = without.change(b"u", &rules("on >p"), NOW).unwrap();
+    let another = without.change(b"u", &rules("on >p"), NONE, NOW).unwrap();
     assert!(!another.user(b"u").unwrap().is(users.user(b"u").unwrap()), "connections of the first one end");
 }
 
@@ -148,7 +153,7 @@ fn users_that_cannot_be_read_leave_no_rights() {
 
 #[test]
 fn rules_of_a_newer_release_are_kept() {
-    let mut record = initial().change(b"u", &rules("+get"), NOW).unwrap().record().to_vec();
+    let mut record = initial().change(b"u", &rules("+get"), NONE, NOW).unwrap().record().to_vec();
     let index = record.windows(4).position(|part| part == b"+get").unwrap();
     record[index + 1..index + 4].copy_from_slice(b"new");
     let users = Directory::read(Some(&record.into()), &Password::default(), None).unwrap();
@@ -168,13 +173,13 @@ fn replaced(record: &Bytes, rule: &str, other: &str) -> Bytes {
 #[test]
 fn rules_of_an_older_release_can_be_read() {
     for line in ["-hset|x", "-get|x", "(-hset|x)"] {
-        assert!(initial().change(b"u", &rules(line), NOW).is_err(), "{line}");
+        assert!(initial().change(b"u", &rules(line), NONE, NOW).is_err(), "{line}");
     }
     assert_eq!(
         after("+hset|x -xgroup|destroy"),
         "user u off sanitize-payload resetchannels -@all +hset|x -xgroup|destroy"
     );
-    let record = initial().change(b"u", &rules("+@all -getdel"), NOW).unwrap().record();
+    let record = initial().change(b"u", &rules("+@all -getdel"), NONE, NOW).unwrap().record();
     let record = replaced(&record, "-getdel", "-get|ab");
     let users = Directory::read(Some(&record), &Password::default(), None).unwrap();
     assert_eq!(shown(&users, "u"), "user u off sanitize-payload resetchannels +@all -get|ab");
@@ -184,7 +189,7 @@ fn rules_of_an_older_release_can_be_read() {
 fn users_that_could_not_be_read_again_are_refused() {
     // The rule that is kept is longer than the one of the request.
     let selector = [&b"(~"[..], &vec![b'k'; MAX_RULE_BYTES - 8][..], b")"].concat();
-    assert!(initial().change(b"u", &[selector], NOW).unwrap_err().starts_with("too many rules"));
+    assert!(initial().change(b"u", &[selector], NONE, NOW).unwrap_err().starts_with("too many rules"));
 }
 
 #[test]
@@ -215,13 +220,13 @@ fn users_that_cannot_be_read_are_not_replaced() {
 
 #[test]
 fn a_category_takes_the_place_of_earlier_rules() {
-    let users = initial().change(b"u", &rules("+select|0 +echo -@connection"), NOW).unwrap();
+    let users = initial().change(b"u", &rules("+select|0 +echo -@connection"), NONE, NOW).unwrap();
     assert!(!may(&users, "SELECT 0") && !may(&users, "ECHO x"));
 }
 
 #[test]
 fn the_command_behind_once_needs_its_own_rights() {
-    let users = initial().change(b"u", &rules("on +once +incr ~request:* ~n"), NOW).unwrap();
+    let users = initial().change(b"u", &rules("on +once +incr ~request:* ~n"), NONE, NOW).unwrap();
     assert!(may(&users, "ONCE request:1 10 INCR n"));
     assert!(!may(&users, "ONCE request:1 10 DEL n"), "another command");
     assert!(!may(&users, "ONCE request:1 10 INCR m"), "another key");
@@ -234,7 +239,7 @@ fn the_check_of_many_keys_against_many_rules_yields() {
     let numbered =
         |prefix: &str, count| (0..count).map(|number| format!(" {prefix}{number}")).collect::<String>();
     let users =
-        initial().change(b"u", &rules(&format!("+@all{} ~k*", numbered("~other", 1000))), NOW).unwrap();
+        initial().change(b"u", &rules(&format!("+@all{} ~k*", numbered("~other", 1000))), NONE, NOW).unwrap();
     let line = format!("MGET{}", numbered("k", 500));
     let turns = turns_during(move || assert!(may(&users, &line)));
     assert!(turns >= 4, "{turns} turns");
@@ -242,11 +247,12 @@ fn the_check_of_many_keys_against_many_rules_yields() {
 
 #[test]
 fn only_the_users_that_have_changed_are_parsed_again() {
-    let add = |users: Directory, name: &str| users.change(name.as_bytes(), &rules("on +get"), NOW).unwrap();
+    let add =
+        |users: Directory, name: &str| users.change(name.as_bytes(), &rules("on +get"), NONE, NOW).unwrap();
     let cache = Cache::default();
     let before = ["a", "b", "c", "e", "f", "g", "h"].into_iter().fold(initial(), add);
     let before = cache.directory(Some(before.record()), &Password::new("one"));
-    let changed = add(before.change(b"b", &rules("+set"), NOW).unwrap(), "ee");
+    let changed = add(before.change(b"b", &rules("+set"), NONE, NOW).unwrap(), "ee");
     let changed = changed.remove(&rules("f"), NOW).unwrap().0;
     let after = cache.directory(Some(changed.record()), &Password::new("two"));
     let is_kept = |name: &&str| {
@@ -263,7 +269,7 @@ fn only_the_users_that_have_changed_are_parsed_again() {
 
 #[test]
 fn the_leader_sends_all_users_only_if_they_have_changed() {
-    let known = Arc::new(initial().change(b"u", &rules("on"), NOW).unwrap());
+    let known = Arc::new(initial().change(b"u", &rules("on"), NONE, NOW).unwrap());
     let newest = |record: Bytes| {
         let whole_reads = std::cell::Cell::new(0);
         let run = |program: Program| {
@@ -275,5 +281,5 @@ fn the_leader_sends_all_users_only_if_they_have_changed() {
         (users.users().len(), whole_reads.get())
     };
     assert_eq!(newest(known.record()), (2, 0));
-    assert_eq!(newest(known.change(b"v", &[], NOW).unwrap().record()), (3, 1));
+    assert_eq!(newest(known.change(b"v", &[], NONE, NOW).unwrap().record()), (3, 1));
 }

@@ -70,12 +70,34 @@ pub struct User {
     selectors: Vec<Selector>,
 }
 
+/// The channels that a new user, `reset` and a new selector begin with: `acl-pubsub-default`.
+/// The record names the channels of each user, so it does not depend on this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DefaultChannels {
+    None,
+    All,
+}
+
+impl DefaultChannels {
+    /// Reads the setting as it is kept with the data.
+    pub fn of_setting(value: Option<i64>) -> DefaultChannels {
+        if value == Some(1) { DefaultChannels::All } else { DefaultChannels::None }
+    }
+}
+
 /// Where a rule comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
-    Client,
+    Client(DefaultChannels),
     /// It was checked when it was new. A newer release may know commands that are not here.
     Log,
+}
+
+impl Origin {
+    /// The set of rules before the first rule of this origin.
+    fn first_selector(self) -> Selector {
+        Selector { has_all_channels: self == Origin::Client(DefaultChannels::All), ..Selector::new() }
+    }
 }
 
 /// A set of rules.
@@ -124,7 +146,7 @@ impl Patterns {
 }
 
 impl User {
-    /// A user that `ACL SETUSER` makes.
+    /// A user before its first rule.
     pub(super) fn new(since: u64) -> User {
         User {
             since,
@@ -136,6 +158,11 @@ impl User {
             rights: Selector::new(),
             selectors: Vec::new(),
         }
+    }
+
+    /// A user that `ACL SETUSER` makes.
+    pub(super) fn created(since: u64, channels: DefaultChannels) -> User {
+        User { rights: Origin::Client(channels).first_selector(), ..User::new(since) }
     }
 
     /// A user without any right.
@@ -195,8 +222,8 @@ impl User {
     ///
     /// # Errors
     /// Redis' text. The user may have changed in part.
-    pub(super) fn apply(&mut self, rule: &[u8]) -> Result<(), &'static str> {
-        self.apply_from(rule, Origin::Client)
+    pub(super) fn apply(&mut self, rule: &[u8], channels: DefaultChannels) -> Result<(), &'static str> {
+        self.apply_from(rule, Origin::Client(channels))
     }
 
     fn apply_from(&mut self, rule: &[u8], origin: Origin) -> Result<(), &'static str> {
@@ -213,7 +240,7 @@ impl User {
                 self.sanitizes = lower == b"sanitize-payload";
             }
             b"clearselectors" => self.selectors.clear(),
-            b"reset" => *self = User::new(self.since),
+            b"reset" => *self = User { rights: origin.first_selector(), ..User::new(self.since) },
             [b'>', ..] => self.add_password(hash(&rule[1..])),
             [b'<', ..] => self.remove_password(&hash(&rule[1..]))?,
             [b'#' | b'!', ..] => {
@@ -227,7 +254,7 @@ impl User {
                 }
             }
             [b'(', rules @ .., b')'] => {
-                let mut selector = Selector::new();
+                let mut selector = origin.first_selector();
                 let rules = &rule[1..=rules.len()];
                 let rules = rules.split(|byte| is_space(*byte)).filter(|rule| !rule.is_empty());
                 for rule in rules {

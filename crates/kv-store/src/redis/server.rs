@@ -47,7 +47,7 @@ pub(super) fn rows() -> Vec<Spec> {
         local("config|get pattern...", Local::Config(Config::Get)).flags(MANAGES)
             .doc("Returns the settings that match a pattern.").differs("Has the few settings that tools ask for."),
         local("config|set (name value)...", Local::Config(Config::Set)).flags(MANAGES).doc("Changes settings on all nodes.")
-            .differs("Changes `maxmemory`, `maxmemory-policy`, `notify-keyspace-events`, `busy-reply-threshold` (off by default), `latency-monitor-threshold`, `tracking-table-max-keys`, `acllog-max-len` and the two of the slow log, which are kept with the data. The limits of encodings are accepted without effect. The others are in the configuration file."),
+            .differs("Changes `maxmemory`, `maxmemory-policy`, `notify-keyspace-events`, `busy-reply-threshold` (off by default), `latency-monitor-threshold`, `tracking-table-max-keys`, `acllog-max-len`, `acl-pubsub-default` and the two of the slow log, which are kept with the data. The limits of encodings are accepted without effect. The others are in the configuration file."),
         local("config|resetstat", Local::Config(Config::ResetStat)).flags(MANAGES).doc("Resets the counts of INFO."),
         plain("config|rewrite", |_| Err("ERR settings are changed in the node's conf file".into())).flags(MANAGES)
             .doc("Refused: the node does not write its configuration file."),

@@ -2,10 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use kv_config::stored::CHANNELS_SETTING;
 use kv_process::runtime::date::unix_time;
 use kv_protocol::command::Error;
 use kv_protocol::secret::random_bytes;
-use kv_store::acl::{Denied, User};
+use kv_store::acl::{DefaultChannels, Denied, User};
 use kv_store::redis::spec::{INTERNAL, MISSING};
 use kv_store::redis::{self, Acl, too_many_arguments};
 
@@ -99,8 +100,11 @@ fn get_user(context: &mut Context<'_>, words: Arguments<'_>) {
 fn set_user(context: &mut Context<'_>, words: Arguments<'_>) {
     let rules: Vec<Vec<u8>> = words.tail(3).map(<[u8]>::to_vec).collect();
     let name = words.get(2);
+    let channels = DefaultChannels::of_setting(context.server.node.setting(CHANNELS_SETTING));
     match context.ask_cluster(|server, deadline| {
-        server.access.change_users(deadline, |users| Ok((Some(users.change(name, &rules, unix_time())?), ())))
+        server.access.change_users(deadline, |users| {
+            Ok((Some(users.change(name, &rules, channels, unix_time())?), ()))
+        })
     }) {
         Ok((users, ())) => {
             tracing::info!(

@@ -5,7 +5,7 @@
 
 use std::sync::atomic::Ordering;
 
-use kv_config::stored::{self, POLICY_NAMES, POLICY_SETTING};
+use kv_config::stored::{self, CHANNELS_SETTING, POLICY_NAMES, POLICY_SETTING, Stored};
 use kv_node::shards::Port;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_protocol::command::glob::Matcher;
@@ -64,6 +64,7 @@ fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
     let percentiles: Vec<String> = latencies.percentiles.lock(|all| all.iter().map(f64::to_string).collect());
     let save_points = rdb_file.as_ref().map(|file| file.save_points.lock(|points| points.to_string()));
     let defragments = context.server.node.cluster().is_some_and(|it| it.memory().defragmenter.is_enabled());
+    let channels = context.server.node.setting(CHANNELS_SETTING).unwrap_or(0);
     let own = vec![
         (DEFRAGMENTATION, if defragments { "yes" } else { "no" }.into()),
         (TRACKING, if latencies.is_tracking.load(Ordering::Relaxed) { "yes" } else { "no" }.into()),
@@ -73,6 +74,7 @@ fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
         ("appendfsync", "always".into()),
         (MEMORY, context.server.max_memory().to_string()),
         (POLICY_SETTING, context.server.policy().into()),
+        (CHANNELS_SETTING, Stored { name: CHANNELS_SETTING, value: channels }.to_string()),
         ("maxmemory-samples", "5".into()),
         // Connections have limits of their own.
         ("maxmemory-clients", "0".into()),
@@ -228,13 +230,16 @@ fn read(server: &ServerState, name: &str, present: &str, value: &[u8]) -> Result
         {
             Ok(None)
         }
-        POLICY_SETTING | EVENTS_SETTING if !server.node.has_types() => {
+        POLICY_SETTING | EVENTS_SETTING | CHANNELS_SETTING if !server.node.has_types() => {
             Err("it needs a newer release on all nodes")
         }
         POLICY_SETTING => {
             let index = POLICY_NAMES.iter().position(|name| value.eq_ignore_ascii_case(name.as_bytes()));
             index.map(|index| Some(index as i64)).ok_or("argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction")
         }
+        CHANNELS_SETTING => stored::stored_setting(name, Some(&String::from_utf8_lossy(value)))
+            .map(|(_, index)| Some(index))
+            .map_err(|_| "argument(s) must be one of the following: allchannels, resetchannels"),
         EVENTS_SETTING => Events::parse(value)
             .map(|events| Some(events.0.into()))
             .ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."),

@@ -131,3 +131,30 @@ fn systemd_is_asked_for_more_time_until_the_node_is_ready() {
         "READY=1"
     );
 }
+
+#[test]
+fn the_default_channels_apply_to_new_users_to_reset_and_to_selectors() {
+    let volume = Volume::new();
+    volume.write("redis.conf", "acl-pubsub-default allchannels\nuser declared reset +@all\n");
+    let server = volume.start(&["redis.conf"]);
+    let publishers = || {
+        let names = ["declared", "new", "selector", "closed", "late"].into_iter();
+        Vec::from_iter(names.filter(|name| volume.ask(&format!("acl dryrun {name} publish a b")) == "OK"))
+    };
+    for line in [
+        "acl setuser new +@all",
+        "acl setuser selector resetchannels (+publish)",
+        "acl setuser closed resetchannels +@all (resetchannels +publish)",
+        "config set acl-pubsub-default resetchannels",
+        "acl setuser late +@all (+publish)",
+    ] {
+        assert_eq!(volume.ask(line), "OK", "{line}");
+    }
+    assert_eq!(publishers(), ["declared", "new", "selector"]);
+    drop(server);
+    let _server = volume.start(&["redis.conf"]);
+    assert_eq!(volume.ask("config get acl-pubsub-default"), "acl-pubsub-default\nallchannels");
+    assert_eq!(publishers(), ["declared", "new", "selector"]);
+    assert_eq!(volume.ask("acl setuser late reset +@all"), "OK");
+    assert_eq!(publishers(), ["declared", "new", "selector", "late"]);
+}
