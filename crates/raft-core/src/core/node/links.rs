@@ -15,8 +15,9 @@
 //! trial is as large as their append. A voter answers without its disk and its state machine, so a
 //! trial judges the link alone.
 //!
-//! A link *fails* if either direction has taken [`TRIAL_TIMEOUT`]. The time in which bytes reach
-//! the voter does not count, so a slow link does not fail, however large an entry is.
+//! A link *fails* if either direction has taken [`TRIAL_TIMEOUT`]. The time in which bytes arrive
+//! does not count, so a slow link does not fail, however large an entry or a forwarded request is.
+//! Only the sender learns that its bytes arrive, so a voter reports that with a short "moving".
 //!
 //! A voter whose link fails counts as [stalled](super::stalls). If the remaining voters are no
 //! majority, and the others can elect a leader, this one steps down. It *stands back* then: it
@@ -46,6 +47,9 @@ use super::{Core, RoleState};
 /// The index that a trial follows, and the one of its echo and of "arrived". No question has them.
 const TRIAL: Index = QUESTIONS;
 const REPLY: Index = QUESTIONS - 2;
+
+/// The hint that turns "arrived" into "moving".
+const MOVING: EntryId = EntryId { term: 0, index: 1 };
 
 /// The smallest trial. It exceeds a jumbo frame of 9,000 bytes, and fits into the first window of
 /// a TCP connection.
@@ -78,6 +82,8 @@ pub(super) struct Links {
     /// The last term that this node has led.
     term: Term,
     stands_back: bool,
+    /// The last leader that has sent a trial, with its number of [`Core::set_link_progress`].
+    tried_by: Option<(NodeId, Option<u64>)>,
     /// [`TRIAL_BYTES`] that do not compress.
     padding: Bytes,
 }
@@ -90,7 +96,7 @@ struct Link {
     due: u32,
     /// The time for which no trial has arrived, less the time in which bytes did.
     outward: u32,
-    /// The time for which trials have arrived, and no echo has.
+    /// The time for which trials have arrived and no echo has, less the time in which bytes did.
     inward: u32,
     has_passed: bool,
     /// The time for which the voter still counts as heard.
@@ -124,6 +130,14 @@ impl Link {
         self.stuck = 0;
         if matches!(self.stage, Stage::Sent(_)) {
             self.outward = self.outward.saturating_sub(ticks);
+            self.due = self.due.max(ticks);
+        }
+    }
+
+    /// Notes that bytes of the voter have reached this node, which is worth `ticks`.
+    fn note_inward_movement(&mut self, ticks: u32) {
+        if self.stage == Stage::Arrived {
+            self.inward = self.inward.saturating_sub(ticks);
             self.due = self.due.max(ticks);
         }
     }
@@ -177,6 +191,7 @@ impl Links {
     /// Begins anew, for a node that has won the election of `term`.
     pub(super) fn lead(&mut self, term: Term) {
         self.links.clear();
+        self.tried_by = None;
         self.term = term;
         self.stands_back = false;
     }
@@ -198,16 +213,23 @@ impl Core {
     /// carry 32 KiB a second.
     pub fn set_link_progress(&mut self, peer: NodeId, reports: u64) {
         let retry = self.ticks_in(RETRY);
-        let Some(link) = self.links.links.get_mut(&peer) else { return };
-        if link.reports.replace(reports).is_some_and(|before| before != reports) {
+        let has_grown = |known: &mut Option<u64>| known.replace(reports).is_some_and(|it| it != reports);
+        if let Some(link) = self.links.links.get_mut(&peer)
+            && has_grown(&mut link.reports)
+        {
             link.note_movement(retry);
+        }
+        if let Some((_, known)) = self.links.tried_by.as_mut().filter(|(id, _)| *id == peer)
+            && has_grown(known)
+        {
+            self.send_short_reply(peer, MOVING);
         }
     }
 
-    /// The voters with which this node tries its links.
+    /// The nodes with which this one exchanges trials.
     #[cfg(feature = "replica")]
     pub(crate) fn tried_links(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.links.links.keys().copied()
+        self.links.links.keys().copied().chain(self.links.tried_by.map(|(id, _)| id))
     }
 
     /// The voters whose links fail, of a node that leads or stands back.
@@ -323,14 +345,25 @@ impl Core {
         let from = message.from;
         let (index, is_append) = match &message.body {
             Body::AppendEntries(append) => (append.prev.index, true),
+            Body::AppendResponse(AppendResponse::Rejected(AppendRejection {
+                rejected_index: REPLY,
+                hint: MOVING,
+            })) => {
+                let retry = self.ticks_in(RETRY);
+                if let Some(link) = self.links.links.get_mut(&from) {
+                    link.note_inward_movement(retry);
+                }
+                return true;
+            }
             Body::AppendResponse(AppendResponse::Rejected(rejection)) => (rejection.rejected_index, false),
             _ => return false,
         };
         match (index, is_append) {
             (TRIAL, true) => {
-                let arrived = AppendRejection { rejected_index: REPLY, hint: EntryId::default() };
-                let body = Body::AppendResponse(AppendResponse::Rejected(arrived));
-                self.effects.push(Effect::Send(Message { term: 0, ..self.message(from, body) }));
+                if self.leader == Some(from) && self.links.tried_by.is_none_or(|(id, _)| id != from) {
+                    self.links.tried_by = Some((from, None));
+                }
+                self.send_short_reply(from, EntryId::default());
                 self.send_padded(from, EntryId { term: 0, index: REPLY }, TRIAL_BYTES as u64);
             }
             (REPLY, false) => {
@@ -357,6 +390,13 @@ impl Core {
             _ => return false,
         }
         true
+    }
+
+    /// Sends "arrived", or "moving" if that is the `hint`.
+    fn send_short_reply(&mut self, to: NodeId, hint: EntryId) {
+        let body =
+            Body::AppendResponse(AppendResponse::Rejected(AppendRejection { rejected_index: REPLY, hint }));
+        self.effects.push(Effect::Send(Message { term: 0, ..self.message(to, body) }));
     }
 
     /// Sends an append of `bytes` that follows `prev`, in the term of `prev`.
