@@ -321,7 +321,7 @@ impl Group {
         ALLOWED_LAG + self.leader_timeout()
     }
 
-    /// The longest round trip from this node to a member.
+    /// The round trip that timeouts allow for, see [`Replica::longest_round_trip`].
     #[inline]
     pub fn round_trip(&self) -> Duration {
         // Relaxed: no other data depends on it.

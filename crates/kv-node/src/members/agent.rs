@@ -290,10 +290,7 @@ impl<H: Host> Agent<H> {
 
     /// The time for what takes at most `near` in one data centre.
     fn timeout(&self, near: Duration) -> Duration {
-        let longest = |replica: &Replica<_>| {
-            replica.members().members().iter().filter_map(|it| replica.round_trip(it.id)).max()
-        };
-        near + self.roster().replica.get().and_then(longest).unwrap_or_default() * 4
+        near + self.roster().replica.get().map(Replica::longest_round_trip).unwrap_or_default() * 4
     }
 
     fn deadline(&self, near: Duration) -> Instant {

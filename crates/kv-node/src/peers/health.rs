@@ -331,8 +331,9 @@ impl FailureDetector {
     fn observe_members(&self) {
         let mut gone = BTreeSet::new();
         while !self.group.is_stopping() {
-            self.group
-                .set_round_trip(self.round_trips().into_iter().map(|(_, it)| it).max().unwrap_or_default());
+            self.group.set_round_trip(
+                self.group.replica.get().map(Replica::longest_round_trip).unwrap_or_default(),
+            );
             let raft = self.group.replica.get().map(Replica::status);
             let leader = raft.as_ref().and_then(|raft| raft.leader);
             let asked = time::now();

@@ -12,6 +12,7 @@ use fiber_runtime::time;
 use kvserver::service::proto::MemberChange;
 use raft_core::sim::Shortage;
 
+use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::defects::{self, DIRECTIONS, Direction};
 use crate::draw::{below, millis, one_in, pause, pick};
@@ -23,13 +24,13 @@ use crate::{invariants, trace, traffic};
 /// No fault begins later than this after the first.
 const FAULT_TIME: Duration = Duration::from_secs(8);
 
-const LOSSY_LINKS: &str = "lossy-links";
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Begins {
     AtAnyTime,
     /// In a healthy cluster, and no other fault begins before its end.
     Alone,
+    /// At the leader of a healthy cluster, with no other fault before its end.
+    AloneOnLeader,
     /// In a healthy cluster, with no other fault before its end. It may hit any member of the
     /// shard.
     AloneOnShard,
@@ -42,7 +43,7 @@ pub(crate) struct Fault {
     inject: fn(&Cluster, &Machine),
 }
 
-pub(crate) const FAULTS: [Fault; 27] = [
+pub(crate) const FAULTS: [Fault; 28] = [
     fault("power-loss", |cluster, machine| restart(cluster, machine, Machine::crash)),
     fault("kill", |cluster, machine| restart(cluster, machine, Machine::kill)),
     fault("graceful-restart", |cluster, machine| restart(cluster, machine, Machine::stop)),
@@ -56,7 +57,7 @@ pub(crate) const FAULTS: [Fault; 27] = [
     fault("stalled-connections", |cluster, machine| {
         harm_links(cluster, machine, |cluster, machine, _| defects::stall_connections(cluster, machine));
     }),
-    fault(LOSSY_LINKS, |cluster, machine| {
+    fault("lossy-links", |cluster, machine| {
         let percent = pick(&[5, 30, 60]);
         harm_links(cluster, machine, |cluster, machine, it| {
             defects::lose_packets(cluster, machine, it, percent)
@@ -77,6 +78,7 @@ pub(crate) const FAULTS: [Fault; 27] = [
     Fault { begins: Begins::AloneOnShard, ..fault("failover", fail_leader) },
     Fault { begins: Begins::AloneOnShard, ..fault("outage", cut_all_power) },
     Fault { begins: Begins::AloneOnShard, ..fault("return-to-power", depose_and_reinstate) },
+    Fault { begins: Begins::AloneOnLeader, ..fault("wrong-mtu", write_through_short_packets) },
     alone("replaced-disk", replace_disk),
     alone("learner", demote),
     alone("removal", replace_member),
@@ -128,13 +130,13 @@ pub(crate) fn inject(run: &Run) {
             ..fault("slow-lookups", crate::slow_lookups::inject)
         });
     }
-    run.has_loss.lock(|has_loss| *has_loss = kinds.iter().any(|kind| kind.name == LOSSY_LINKS));
     let end = trace::now() + FAULT_TIME;
     let turn = RwLock::new(());
     let has_bursts = one_in(3);
     let strike = |fault: Fault| {
         let shard = below(cluster.layout.shards);
-        let leader = if one_in(3) { cluster.current_leader(shard) } else { None };
+        let hits_leader = fault.begins == Begins::AloneOnLeader || one_in(3);
+        let leader = if hits_leader { cluster.current_leader(shard) } else { None };
         let machine = leader.unwrap_or_else(|| pick(&cluster.members(shard)));
         if run.victims.repaired(&machine) == Duration::MAX {
             return;
@@ -165,7 +167,7 @@ pub(crate) fn inject(run: &Run) {
                     let _shared = turn.read();
                     strike(fault);
                 }
-                (_, Begins::Alone | Begins::AloneOnShard) => {
+                (_, Begins::Alone | Begins::AloneOnLeader | Begins::AloneOnShard) => {
                     let _exclusive = turn.write();
                     cluster.await_health();
                     strike(fault);
@@ -264,6 +266,22 @@ fn slow_links(cluster: &Cluster, machine: &Machine) {
 fn harm_links(cluster: &Cluster, machine: &Machine, harm: impl FnOnce(&Cluster, &Machine, Direction)) {
     harm(cluster, machine, pick(&DIRECTIONS));
     linger();
+    cluster.reconnect(machine);
+}
+
+/// Lets the links pass only short packets for longer than a pause may take. Meanwhile another node
+/// gets writes that need long ones, whatever the workloads are.
+fn write_through_short_packets(cluster: &Cluster, machine: &Machine) {
+    defects::pass_short_packets(cluster, machine, pick(&DIRECTIONS));
+    let mut others = cluster.members(machine.shard);
+    others.retain(|other| other.id != machine.id);
+    let request = format!("PUBLISH long {}", "x".repeat(2000));
+    let end = trace::now() + millis(12_000..16_000);
+    while trace::now() < end {
+        let mut client = Client::connect(&pick(&others));
+        client.iter_mut().for_each(|client| client.send(&request));
+        pause(200..600);
+    }
     cluster.reconnect(machine);
 }
 

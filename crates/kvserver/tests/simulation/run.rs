@@ -27,11 +27,8 @@ pub(crate) const TAGS: [&str; 4] = ["{a}", "{b}", "{c}", "{d}"];
 /// How long clients go on when the cluster is healthy again.
 const CALM_TIME: Duration = Duration::from_secs(2);
 
-/// What a node may take beyond `request_timeout_ms`: 24 round trips on the slowest links.
-const SLACK: Duration = Duration::from_secs(5);
-
-/// 24 round trips on lossy links. Retransmissions count, and a measurement ends after 3 s.
-const LOSSY_SLACK: Duration = Duration::from_secs(72);
+/// What a node may take beyond `request_timeout_ms`: 24 round trips, which are at most 9.6 s.
+const SLACK: Duration = Duration::from_secs(10);
 
 /// The period, in seeds, with which each workload of migration runs if the cluster has one shard.
 const MIGRATION_PERIOD: u64 = 8;
@@ -58,8 +55,6 @@ pub(crate) struct Run {
     /// The setting `strict_ports`.
     pub(crate) has_strict_ports: bool,
     pub(crate) victims: Victims,
-    /// Whether the faults of this run include lossy links.
-    pub(crate) has_loss: Spin<bool>,
     is_silent: Spin<bool>,
     ended: Spin<Option<Duration>>,
 }
@@ -72,7 +67,7 @@ impl Run {
 
     /// The deadline of a request, as the manual states it.
     pub(crate) fn longest_request(&self) -> Duration {
-        self.request_timeout + if self.has_loss.lock(|has_loss| *has_loss) { LOSSY_SLACK } else { SLACK }
+        self.request_timeout + SLACK
     }
 
     /// Whether sessions send nothing now.
@@ -204,7 +199,6 @@ fn start(seed: u64, archives: bool, size: Size) -> Run {
         evicts,
         has_strict_ports,
         victims: Victims::default(),
-        has_loss: Spin::default(),
         is_silent: Spin::default(),
         ended: Spin::default(),
     }

@@ -11,7 +11,9 @@ use fiber_runtime::sync::channel::{RecvTimeoutError, SendTimeoutError, Sender};
 use fiber_runtime::sync::oneshot;
 use fiber_runtime::{FiberBuilder, time};
 
-use crate::core::{Body, Entry, EntryId, Index, Member, Membership, Message, NodeId, PROTOCOL, Role, Term};
+use crate::core::{
+    Body, Core, Entry, EntryId, Index, Member, Membership, Message, NodeId, PROTOCOL, Role, Term,
+};
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 use crate::wal::Identity;
 
@@ -288,10 +290,12 @@ impl<S: StateMachine> Replica<S> {
         self.shared.stop_on_panic("transport", || self.transport.round_trip(to)).filter(|_| to != self.id())
     }
 
-    /// The longest round-trip time to a member; zero if none is known.
-    pub(super) fn longest_round_trip(&self) -> Duration {
+    /// The round-trip time that a timeout should allow for: the longest one to a member, but at
+    /// most [`Core::MAX_ROUND_TRIP`]. Zero if none is known.
+    pub fn longest_round_trip(&self) -> Duration {
         let members = self.members();
-        members.members().iter().filter_map(|member| self.round_trip(member.id)).max().unwrap_or_default()
+        let longest = members.members().iter().filter_map(|member| self.round_trip(member.id)).max();
+        longest.unwrap_or_default().min(Core::MAX_ROUND_TRIP)
     }
 
     /// The highest index that the state machine has applied. Cheaper than [`Replica::status`].

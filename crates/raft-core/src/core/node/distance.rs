@@ -29,9 +29,6 @@ use crate::core::types::{EntryId, NodeId};
 
 use super::{Core, RoleState};
 
-/// A longer RTT counts as this one, so that a stalled peer cannot delay elections without a bound.
-const MAX_ROUND_TRIP: Duration = Duration::from_secs(2);
-
 /// Below this RTT one round of reads is in flight at a time: the next one gathers more reads.
 const NEAR: Duration = Duration::from_millis(4);
 
@@ -56,11 +53,16 @@ impl Distance {
 }
 
 impl Core {
+    /// The longest round-trip time that timeouts follow. Retransmissions and queues look like
+    /// distance, so without this limit one impaired node would delay the failovers of all others.
+    pub const MAX_ROUND_TRIP: Duration = Duration::from_millis(400);
+
     /// Sets the round-trip time to the farthest voter, which is zero by default. `tick` is the
-    /// length of a tick. Timeouts that wait for answers grow with it, and more rounds of reads are
-    /// in flight. It may be called at any time, and safety does not depend on it.
+    /// length of a tick. Timeouts that wait for answers grow with it, up to
+    /// [`Core::MAX_ROUND_TRIP`], and more rounds of reads are in flight. It may be called at any
+    /// time, and safety does not depend on it.
     pub fn set_round_trip(&mut self, round_trip: Duration, tick: Duration) {
-        let round_trip = round_trip.min(MAX_ROUND_TRIP);
+        let round_trip = round_trip.min(Core::MAX_ROUND_TRIP);
         let ticks = round_trip.as_nanos().checked_div(tick.as_nanos()).unwrap_or(0);
         self.distance.round_trip = round_trip;
         self.distance.ticks = u16::try_from(ticks).unwrap_or(u16::MAX).into();
