@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use fiber_rpc::{Code, Status};
+use fiber_rpc::{CallError, Channel, Code, Status};
+use kv_node::drift;
 use kv_node::peers::owners::{Inquiry, inquire};
 use kv_node::shards::{command, word};
 use kv_process::runtime::at_once;
@@ -91,13 +92,10 @@ impl Resharder {
                 "the new shard has no password, and would open the keys of all shards: give it that of this cluster",
             );
         }
-        let nonce = random_bytes();
         let channel =
             self.peers.pooled_channel(&new.leader).ok_or_else(|| unavailable("its leader has no address"))?;
-        let inquiry = Inquiry { nonce: Some(nonce), ..Inquiry::default() };
-        let answer = inquire(channel, &inquiry, self.group.call_deadline(ANSWER_TIME));
-        match answer.map_err(|error| not_ready(error.to_string()))?.password_proof {
-            Some(proof) if proof != self.auth.password_proof(&nonce) => {
+        match self.has_same_password(channel).map_err(|error| not_ready(error.to_string()))? {
+            Some(false) => {
                 return refuse("the new shard has another password: give it that of this cluster");
             }
             None if new.description.has_password => {
@@ -106,6 +104,17 @@ impl Resharder {
             _ => {}
         }
         Ok(())
+    }
+
+    /// `None` if the node runs 0.3.0. Nodes up to 0.5.0 send a proof of their password instead.
+    fn has_same_password(&self, channel: Channel) -> Result<Option<bool>, CallError> {
+        let deadline = || self.group.call_deadline(ANSWER_TIME);
+        if let Some(is_same) = drift::has_same_password(&self.auth, &channel, deadline())? {
+            return Ok(Some(is_same));
+        }
+        let nonce = random_bytes();
+        let answer = inquire(channel, &Inquiry { nonce: Some(nonce), ..Inquiry::default() }, deadline())?;
+        Ok(answer.password_proof.map(|proof| proof == self.auth.password_proof(&nonce)))
     }
 
     /// Gives a cluster the next id, first in its own log and then in `map`. Of a shard, it records

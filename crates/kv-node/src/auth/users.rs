@@ -95,7 +95,13 @@ impl Auth {
         self.exposure.password.lock(|password| password.clone())
     }
 
-    /// Equal for nodes whose configuration files have the same password.
+    /// Whether the peer port admits only callers with the cluster secret or a certificate.
+    pub(crate) fn guards_peer_port(&self) -> bool {
+        self.exposure.rpc.is_none()
+    }
+
+    /// Equal for nodes whose configuration files have the same password. Nodes up to 0.5.0 compare
+    /// passwords by it. Its receiver can test guesses offline.
     pub fn password_proof(&self, nonce: &[u8; 32]) -> Vec<u8> {
         let password = self.conf_password();
         let key =

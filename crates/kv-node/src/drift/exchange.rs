@@ -1,47 +1,58 @@
 //! `KvDrift`: a node asks another one which of their settings differ. No value is sent. Nodes up to
 //! 0.5.0 do not have the service.
 //!
+//! A question is the private equality test of Huberman, Franklin and Hogg, in the group
+//! ristretto255. `P` and `Q` are hashes of the two sides' values into that group. The secret
+//! scalars `a` and `b` serve one question only:
+//!
 //! ```text
-//!   caller                                         callee
-//!   Begin { X25519 public key }              ──►
-//!                                            ◄──   { X25519 public key }
-//!   Compare { HMAC(K, key, value) for each } ──►
-//!                                            ◄──   { the keys that differ }
+//!   caller                           callee
+//!   keys, a·P              ──►
+//!                          ◄──       b·Q, b·(a·P)
+//!   equal if a·(b·Q) = b·(a·P)
 //! ```
 //!
-//! `K` is the shared secret of the two key pairs, which serve one comparison only. So whoever
-//! records the connection has nothing to try passwords against. The callee sends nothing that is
-//! derived from a value, so a stranger that calls learns only whether one guess is right, as from a
-//! login. A node calls only members, which hold all data anyway. As for the login, only TLS
-//! protects against somebody who can intercept connections.
+//! `a·P` is a random point, so a process that poses as a member learns nothing. A stranger that
+//! calls learns whether one guess is right, as from a login. Neither they nor a recording of the
+//! traffic can test passwords offline.
+//!
+//! A question takes four multiplications. So the first one covers all keys, and only a difference
+//! leads to a second call with a question for each key.
 
-use std::collections::VecDeque;
 use std::time::Instant;
 
 use bytes::Bytes;
-use fiber_rpc::{CallError, Channel, Code, Status};
-use fiber_runtime::sync::Spin;
+use curve25519_dalek::ristretto::{CompressedRistretto, RistrettoPoint};
+use curve25519_dalek::scalar::Scalar;
+use fiber_rpc::{CallError, Channel, Status};
 use kv_config::equal::SharedSetting;
+use kv_protocol::secret::random_bytes;
 use prost::Message;
-use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
-use ring::hmac;
-use ring::rand::SystemRandom;
+use ring::digest::{Context, SHA512};
 
 pub(super) const SERVICE: &str = "moon.kv.KvDrift";
-pub(super) const BEGIN: &str = "Begin";
 pub(super) const COMPARE: &str = "Compare";
 
-/// The most comparisons that have begun and not ended. At the limit the oldest one is dropped.
-const MAX_SESSIONS: usize = 256;
+/// The most questions of a call, and keys of a question. A call with more is refused.
+const MAX_KEYS: usize = 64;
 
-/// The request and the reply of `Begin`.
+/// The request of `Compare`.
 #[derive(Message)]
-pub(super) struct Greeting {
-    #[prost(bytes = "vec", tag = "1")]
-    public_key: Vec<u8>,
+pub(super) struct Questions {
+    #[prost(message, repeated, tag = "1")]
+    questions: Vec<Question>,
     /// Set by a member of the callee's shard that listens on loopback: no node can ask it.
     #[prost(message, optional, tag = "2")]
     pub(super) loopback: Option<Loopback>,
+}
+
+#[derive(Message)]
+struct Question {
+    #[prost(string, repeated, tag = "1")]
+    keys: Vec<String>,
+    /// `a·P`.
+    #[prost(bytes = "vec", tag = "2")]
+    blinded: Vec<u8>,
 }
 
 #[derive(Clone, Message)]
@@ -53,120 +64,122 @@ pub(super) struct Loopback {
     pub(super) address: String,
 }
 
-/// The request of `Compare`.
-#[derive(Message)]
-pub(super) struct Tags {
-    /// The public key of the callee.
-    #[prost(bytes = "vec", tag = "1")]
-    session: Vec<u8>,
-    #[prost(string, repeated, tag = "2")]
-    keys: Vec<String>,
-    /// One for each key.
-    #[prost(bytes = "vec", repeated, tag = "3")]
-    tags: Vec<Vec<u8>>,
-}
-
 /// The reply of `Compare`.
 #[derive(Message)]
-pub(super) struct Differing {
-    #[prost(string, repeated, tag = "1")]
-    keys: Vec<String>,
+pub(super) struct Answers {
+    /// One for each question.
+    #[prost(message, repeated, tag = "1")]
+    answers: Vec<Answer>,
 }
 
-/// The key pair of one side for one comparison.
-struct KeyPair {
-    private: EphemeralPrivateKey,
-    public: Vec<u8>,
+/// It is empty if the callee's release lacks one of the keys.
+#[derive(Message)]
+struct Answer {
+    /// `b·Q`.
+    #[prost(bytes = "vec", tag = "1")]
+    blinded: Vec<u8>,
+    /// `b·(a·P)`.
+    #[prost(bytes = "vec", tag = "2")]
+    product: Vec<u8>,
 }
 
-impl KeyPair {
-    fn generate() -> KeyPair {
-        let private = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new());
-        let private = private.expect("the kernel has random numbers");
-        let public = private.compute_public_key().expect("the key is valid").as_ref().to_vec();
-        KeyPair { private, public }
-    }
-
-    fn agree(self, other: &Greeting) -> Result<hmac::Key, Status> {
-        let other = UnparsedPublicKey::new(&X25519, &other.public_key);
-        agree_ephemeral(self.private, &other, |secret| hmac::Key::new(hmac::HMAC_SHA256, secret))
-            .map_err(|_| Status::invalid_argument("the public key is not one of X25519"))
-    }
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Equal,
+    Different,
+    UnknownKey,
 }
 
-/// What the tag of a setting is computed over. No key has `=` in it.
-fn line(setting: &SharedSetting) -> Vec<u8> {
-    format!("{}={}", setting.key, setting.value).into_bytes()
-}
-
-pub(super) fn decode<T: Message + Default>(payload: Bytes) -> Result<T, Status> {
-    T::decode(payload).map_err(|error| Status::invalid_argument(error.to_string()))
-}
-
-/// Returns the keys of `own` for which the node at `channel` has another value.
+/// Returns the keys of `own` for which the node at `channel` has another value. A key that only one
+/// of the two releases has does not differ.
 pub(super) fn compare(
     channel: &Channel,
     own: &[SharedSetting],
-    loopback: Option<Loopback>,
+    loopback: Option<&Loopback>,
     deadline: Instant,
 ) -> Result<Vec<&'static str>, CallError> {
-    converse(own, loopback, |method, request| channel.call(SERVICE, method, request, deadline))
+    converse(own, loopback, |request| channel.call(SERVICE, COMPARE, request, deadline))
 }
 
 fn converse(
     own: &[SharedSetting],
-    loopback: Option<Loopback>,
-    mut call: impl FnMut(&'static str, Bytes) -> Result<Bytes, CallError>,
+    loopback: Option<&Loopback>,
+    mut call: impl FnMut(Bytes) -> Result<Bytes, CallError>,
 ) -> Result<Vec<&'static str>, CallError> {
-    let pair = KeyPair::generate();
-    let greeting = Greeting { public_key: pair.public.clone(), loopback };
-    let callee: Greeting = decode(call(BEGIN, greeting.encode_to_vec().into())?)?;
-    let secret = pair.agree(&callee)?;
-    let tags = Tags {
-        session: callee.public_key,
-        keys: own.iter().map(|setting| setting.key.to_owned()).collect(),
-        tags: own.iter().map(|setting| hmac::sign(&secret, &line(setting)).as_ref().to_vec()).collect(),
+    let mut ask = |groups: &[&[SharedSetting]]| -> Result<Vec<Outcome>, CallError> {
+        let (scalars, questions): (Vec<_>, _) = groups.iter().map(|group| question(group)).unzip();
+        let request = Questions { questions, loopback: loopback.cloned() };
+        let Answers { answers } = decode(call(request.encode_to_vec().into())?)?;
+        let outcomes = scalars.iter().zip(&answers).map(|(scalar, answer)| outcome(scalar, answer));
+        Ok(outcomes.collect::<Result<_, _>>()?)
     };
-    let differing: Differing = decode(call(COMPARE, tags.encode_to_vec().into())?)?;
-    Ok(own
-        .iter()
-        .map(|setting| setting.key)
-        .filter(|key| differing.keys.iter().any(|it| it == key))
-        .collect())
+    if ask(&[own])? == [Outcome::Equal] {
+        return Ok(Vec::new());
+    }
+    let outcomes = ask(&Vec::from_iter(own.chunks(1)))?;
+    let differing = own.iter().zip(outcomes).filter(|(_, outcome)| *outcome == Outcome::Different);
+    Ok(differing.map(|(setting, _)| setting.key).collect())
 }
 
-/// The callee's side: for each comparison that has begun, its public key and the shared secret.
-#[derive(Default)]
-pub(super) struct Sessions(Spin<VecDeque<(Vec<u8>, hmac::Key)>>);
+fn question(settings: &[SharedSetting]) -> (Scalar, Question) {
+    let scalar = random_scalar();
+    let keys = settings.iter().map(|setting| setting.key.to_owned()).collect();
+    (scalar, Question { keys, blinded: bytes_of(scalar * hash(settings)) })
+}
 
-impl Sessions {
-    pub(super) fn begin(&self, caller: &Greeting) -> Result<Greeting, Status> {
-        let pair = KeyPair::generate();
-        let public_key = pair.public.clone();
-        let session = (public_key.clone(), pair.agree(caller)?);
-        self.0.lock(|sessions| {
-            if sessions.len() == MAX_SESSIONS {
-                sessions.pop_front();
-            }
-            sessions.push_back(session);
-        });
-        Ok(Greeting { public_key, loopback: None })
+fn outcome(scalar: &Scalar, answer: &Answer) -> Result<Outcome, Status> {
+    if answer.blinded.is_empty() {
+        return Ok(Outcome::UnknownKey);
     }
+    let is_equal = bytes_of(scalar * point_of(&answer.blinded)?) == answer.product;
+    Ok(if is_equal { Outcome::Equal } else { Outcome::Different })
+}
 
-    /// Ends a comparison. A key that only one of the two releases has does not differ.
-    pub(super) fn compare(&self, request: &Tags, own: &[SharedSetting]) -> Result<Differing, Status> {
-        let session = self.0.lock(|sessions| {
-            let index = sessions.iter().position(|(public_key, _)| *public_key == request.session)?;
-            sessions.remove(index)
-        });
-        let (_, secret) =
-            session.ok_or_else(|| Status::new(Code::Unavailable, "no such comparison has begun"))?;
-        let differs = |setting: &&SharedSetting| {
-            let given = request.keys.iter().zip(&request.tags).find(|(key, _)| *key == setting.key);
-            given.is_some_and(|(_, tag)| hmac::verify(&secret, &line(setting), tag).is_err())
-        };
-        Ok(Differing { keys: own.iter().filter(differs).map(|setting| setting.key.to_owned()).collect() })
+/// The callee's side.
+pub(super) fn answer(request: &Questions, own: &[SharedSetting]) -> Result<Answers, Status> {
+    let Questions { questions, .. } = request;
+    if questions.len() > MAX_KEYS || questions.iter().any(|question| question.keys.len() > MAX_KEYS) {
+        return Err(Status::invalid_argument(format!("a comparison has at most {MAX_KEYS} keys")));
     }
+    let answer = |question: &Question| {
+        let settings = question.keys.iter().map(|key| own.iter().find(|setting| setting.key == key));
+        let Some(settings) = settings.collect::<Option<Vec<_>>>() else { return Ok(Answer::default()) };
+        let scalar = random_scalar();
+        let product = bytes_of(scalar * point_of(&question.blinded)?);
+        Ok(Answer { blinded: bytes_of(scalar * hash(settings)), product })
+    };
+    Ok(Answers { answers: questions.iter().map(answer).collect::<Result<_, Status>>()? })
+}
+
+/// Maps settings to a point whose discrete logarithm is unknown.
+fn hash<'a>(settings: impl IntoIterator<Item = &'a SharedSetting>) -> RistrettoPoint {
+    let mut context = Context::new(&SHA512);
+    context.update(SERVICE.as_bytes());
+    for part in settings.into_iter().flat_map(|setting| [setting.key, &setting.value]) {
+        context.update(&(part.len() as u64).to_le_bytes());
+        context.update(part.as_bytes());
+    }
+    RistrettoPoint::from_uniform_bytes(context.finish().as_ref().try_into().expect("SHA-512 has 64 bytes"))
+}
+
+fn random_scalar() -> Scalar {
+    Scalar::from_bytes_mod_order(random_bytes())
+}
+
+fn bytes_of(point: RistrettoPoint) -> Vec<u8> {
+    point.compress().as_bytes().to_vec()
+}
+
+/// Refuses the neutral element, with which any two values would be equal.
+fn point_of(bytes: &[u8]) -> Result<RistrettoPoint, Status> {
+    let point = CompressedRistretto::from_slice(bytes).ok().and_then(|it| it.decompress());
+    point
+        .filter(|point| *point != RistrettoPoint::default())
+        .ok_or_else(|| Status::invalid_argument("a point is not a generator of ristretto255"))
+}
+
+pub(super) fn decode<T: Message + Default>(payload: Bytes) -> Result<T, Status> {
+    T::decode(payload).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
 #[cfg(test)]
@@ -181,60 +194,59 @@ mod tests {
         pairs.iter().map(setting).collect()
     }
 
-    /// Returns the keys that differ, and the four messages.
-    fn run(
-        sessions: &Sessions,
-        caller: &[SharedSetting],
-        callee: &[SharedSetting],
-    ) -> (Vec<&'static str>, Vec<Bytes>) {
-        let mut wire = Vec::new();
-        let call = |method, request: Bytes| {
-            let reply = Bytes::from(match method {
-                BEGIN => sessions.begin(&decode(request.clone())?)?.encode_to_vec(),
-                _ => sessions.compare(&decode(request.clone())?, callee)?.encode_to_vec(),
-            });
-            wire.extend([request, reply.clone()]);
-            Ok(reply)
+    fn request(questions: Vec<Question>) -> Questions {
+        Questions { questions, loopback: None }
+    }
+
+    /// Returns the keys that differ, and the number of calls.
+    fn run(caller: &[SharedSetting], callee: &[SharedSetting]) -> (Vec<&'static str>, usize) {
+        let mut calls = 0;
+        let call = |request| {
+            calls += 1;
+            Ok(answer(&decode(request)?, callee)?.encode_to_vec().into())
         };
         let keys = converse(caller, None, call).unwrap();
-        (keys, wire)
+        (keys, calls)
     }
 
     #[test]
     fn only_keys_that_both_nodes_have_can_differ() {
         let caller = settings(&[("password", "old"), ("cluster", "moon"), ("later", "1")]);
         let callee = settings(&[("cluster", "moon"), ("earlier", "1"), ("password", "new")]);
-        assert_eq!(run(&Sessions::default(), &caller, &callee).0, ["password"]);
+        assert_eq!(run(&caller, &callee), (vec!["password"], 2));
     }
 
     #[test]
-    fn a_recorded_comparison_confirms_no_guess_and_cannot_be_replayed() {
+    fn equal_settings_take_one_call() {
+        let own = settings(&[("password", "swordfish"), ("cluster", "moon")]);
+        assert_eq!(run(&own, &own), (vec![], 1));
+    }
+
+    #[test]
+    fn each_question_and_each_answer_has_a_secret_of_its_own() {
         let own = settings(&[("password", "swordfish")]);
-        let sessions = Sessions::default();
-        let [first, second] = [(); 2].map(|()| run(&sessions, &own, &own).1);
-        let tags = |wire: &[Bytes]| decode::<Tags>(wire[2].clone()).unwrap();
-        assert_ne!(tags(&first).tags, tags(&second).tags);
-        assert!(!first.concat().windows(9).any(|bytes| bytes == b"swordfish"));
-        for greeting in &first[..2] {
-            let key =
-                hmac::Key::new(hmac::HMAC_SHA256, &decode::<Greeting>(greeting.clone()).unwrap().public_key);
-            assert!(hmac::verify(&key, &line(&own[0]), &tags(&first).tags[0]).is_err());
+        let [first, second] = [(); 2].map(|()| question(&own).1);
+        let repeated = Question { keys: first.keys.clone(), blinded: first.blinded.clone() };
+        let mut points = vec![bytes_of(hash(&own)), first.blinded.clone(), second.blinded];
+        for Answer { blinded, product } in answer(&request(vec![first, repeated]), &own).unwrap().answers {
+            points.extend([blinded, product]);
         }
-        assert!(first[3].is_empty(), "the callee sends no tag");
-        assert!(sessions.compare(&tags(&first), &own).is_err());
+        points.sort_unstable();
+        points.dedup();
+        assert_eq!(points.len(), 7);
     }
 
     #[test]
-    fn unfinished_comparisons_are_limited_and_a_weak_key_is_refused() {
-        let sessions = Sessions::default();
-        let greeting = |public_key| Greeting { public_key, loopback: None };
-        let valid = greeting(KeyPair::generate().public);
-        for _ in 0..=MAX_SESSIONS {
-            sessions.begin(&valid).unwrap();
-        }
-        assert_eq!(sessions.0.lock(|all| all.len()), MAX_SESSIONS);
-        for weak in [vec![0; 32], vec![9; 31]] {
-            assert!(sessions.begin(&greeting(weak)).is_err());
+    fn questions_are_limited_and_a_weak_point_is_refused() {
+        let own = settings(&[("password", "swordfish")]);
+        let many = |count| request((0..count).map(|_| question(&own).1).collect());
+        assert!(answer(&many(MAX_KEYS), &own).is_ok());
+        assert!(answer(&many(MAX_KEYS + 1), &own).is_err());
+        for weak in [vec![0; 32], vec![255; 32], vec![9; 31]] {
+            let forged = Answer { blinded: weak.clone(), product: weak.clone() };
+            assert!(outcome(&random_scalar(), &forged).is_err());
+            let question = Question { blinded: weak, ..question(&own).1 };
+            assert!(answer(&request(vec![question]), &own).is_err());
         }
     }
 }

@@ -34,7 +34,7 @@ use crate::group::Group;
 use crate::peers::connections::{Peers, peer};
 use crate::peers::view::MemberView;
 use crate::verdict::Drift;
-use exchange::{BEGIN, COMPARE, Greeting, Loopback, SERVICE, Sessions, decode};
+use exchange::{COMPARE, Loopback, Questions, SERVICE, decode};
 
 /// Pause between two comparisons.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -65,7 +65,6 @@ pub struct DriftCheck {
     group: Arc<Group>,
     members: Arc<MemberView>,
     auth: Arc<Auth>,
-    sessions: Sessions,
     /// With the moment of their last change.
     differences: Spin<(Differences, Instant)>,
     /// The members that listen on loopback, also this one, and when they have last said so.
@@ -88,7 +87,6 @@ impl DriftCheck {
             group: Arc::clone(group),
             members: Arc::clone(members),
             auth: Arc::clone(auth),
-            sessions: Sessions::default(),
             differences: Spin::new((Differences::default(), time::now())),
             loopbacks: Spin::default(),
         })
@@ -168,7 +166,7 @@ impl DriftCheck {
         loopback.iter().for_each(|own| self.note_loopback(own));
         let own = self.own_settings();
         let results = at_once(&channels, |(other, channel)| {
-            let keys = self.ask(channel, &own, loopback.clone()).or_else(|| before.get(other).cloned())?;
+            let keys = self.ask(channel, &own, loopback.as_ref()).or_else(|| before.get(other).cloned())?;
             (!keys.is_empty()).then_some((*other, keys))
         });
         results.into_iter().flatten().collect()
@@ -191,7 +189,7 @@ impl DriftCheck {
     }
 
     /// `None` if the node does not answer.
-    fn ask(&self, channel: &Channel, own: &[SharedSetting], loopback: Option<Loopback>) -> Option<Keys> {
+    fn ask(&self, channel: &Channel, own: &[SharedSetting], loopback: Option<&Loopback>) -> Option<Keys> {
         match exchange::compare(channel, own, loopback, self.group.call_deadline(TIMEOUT)) {
             Ok(keys) => Some(keys),
             Err(CallError::Remote(status)) if status.code() == Code::UnknownService => Some(Keys::new()),
@@ -207,6 +205,24 @@ impl DriftCheck {
             all.insert(*node, (address, now));
             all.retain(|id, _| members.iter().any(|member| member.id == *id));
         });
+    }
+}
+
+/// Returns whether the configuration of the node at `channel` has the same password as this one, or
+/// `None` if that node runs 0.5.0 or an earlier release.
+///
+/// # Errors
+/// The node does not answer until `deadline`.
+pub fn has_same_password(
+    auth: &Auth,
+    channel: &Channel,
+    deadline: Instant,
+) -> Result<Option<bool>, CallError> {
+    let value = auth.conf_password().reveal().unwrap_or_default().to_owned();
+    let own = SharedSetting { key: "password", scope: Scope::Store, value };
+    match exchange::compare(channel, &[own], None, deadline) {
+        Err(CallError::Remote(status)) if status.code() == Code::UnknownService => Ok(None),
+        differing => Ok(Some(differing?.is_empty())),
     }
 }
 
@@ -234,21 +250,14 @@ impl Service for DriftService {
     }
 
     fn call(&self, _: &CallContext, method: &str, payload: Bytes) -> Result<Bytes, Status> {
-        let check = &self.0;
-        let reply = match method {
-            BEGIN => {
-                let greeting: Greeting = decode(payload)?;
-                greeting.loopback.iter().for_each(|it| check.note_loopback(it));
-                check.sessions.begin(&greeting)?.encode_to_vec()
-            }
-            COMPARE => check.sessions.compare(&decode(payload)?, &check.own_settings())?.encode_to_vec(),
-            _ => {
-                return Err(Status::new(
-                    Code::UnknownMethod,
-                    format!("service {SERVICE} has no method {method}"),
-                ));
-            }
-        };
-        Ok(reply.into())
+        if method != COMPARE {
+            return Err(Status::new(
+                Code::UnknownMethod,
+                format!("service {SERVICE} has no method {method}"),
+            ));
+        }
+        let request: Questions = decode(payload)?;
+        request.loopback.iter().for_each(|it| self.0.note_loopback(it));
+        Ok(exchange::answer(&request, &self.0.own_settings())?.encode_to_vec().into())
     }
 }

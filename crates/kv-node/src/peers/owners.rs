@@ -17,7 +17,8 @@ pub struct Inquiry {
     pub map_after: Option<Rank>,
     /// Set by a leader, so that its shard is found at new addresses.
     pub caller: Option<Visitor>,
-    /// Asks for the HMAC of this with the password of the configuration file.
+    /// Asks for the HMAC of this with the password of the configuration file. After 0.5.0, a node
+    /// with an open peer port does not answer that.
     pub nonce: Option<[u8; 32]>,
 }
 

@@ -128,6 +128,7 @@ impl Inquiries {
             (own.shard != FIRST_SHARD || map.recognises(own))
                 && inquiry.map_after.is_some_and(|it| map.rank() > it)
         };
+        let nonce = inquiry.nonce.filter(|_| self.auth.guards_peer_port());
         Testimony {
             own: routes.as_ref().map(|it| Ownership::clone(&it.own)),
             rank: routes.as_ref().map(|it| it.map.rank()).unwrap_or_default(),
@@ -144,7 +145,7 @@ impl Inquiries {
             map: routes.as_deref().filter(has_news).map(|it| Map::clone(&it.map)),
             breaches: self.breaches.lock(|all| all.clone()),
             visitors: self.recent_visitors().collect(),
-            password_proof: inquiry.nonce.map(|nonce| self.auth.password_proof(&nonce)),
+            password_proof: nonce.map(|nonce| self.auth.password_proof(&nonce)),
         }
     }
 

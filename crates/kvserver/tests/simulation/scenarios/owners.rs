@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::time;
+use kv_node::peers::owners::{Inquiry, inquire};
 use kvserver::internal::Config;
 use kvserver::internal::sim::slot;
 use kvserver::node::Options;
@@ -261,6 +263,16 @@ fn a_new_shard_needs_the_same_password_and_another_name() {
                 .unwrap_err();
             assert!(refusal.contains(reason), "{refusal}");
         }
+    });
+}
+
+#[test]
+fn an_open_peer_port_gives_no_proof_of_the_password() {
+    scenario(Layout { settings: "password=right".to_owned(), ..single_nodes(1) }, |cluster| {
+        let channel = Channel::new(cluster.leader(0).rpc_address(), ChannelConfig::lan());
+        let inquiry = Inquiry { nonce: Some([7; 32]), ..Inquiry::default() };
+        let testimony = inquire(channel, &inquiry, time::now() + SETTLE_TIME).unwrap();
+        assert_eq!(testimony.password_proof, None);
     });
 }
 

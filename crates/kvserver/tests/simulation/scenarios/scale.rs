@@ -86,7 +86,7 @@ fn thirty_two_shards_cost_what_the_manual_calculates() {
         time::sleep(Duration::from_secs(6));
         let compared = comparisons();
         time::sleep(Duration::from_secs(5));
-        assert!(comparisons() - compared <= 2 * SHARDS, "{} calls", comparisons() - compared);
+        assert!(comparisons() - compared <= SHARDS, "{} calls", comparisons() - compared);
         let calls_in_a_second = |work: &mut dyn FnMut()| {
             let calls =
                 || nodes.iter().map(|node| node.metric(SERVED_CALLS) as usize).sum::<usize>() - comparisons();
