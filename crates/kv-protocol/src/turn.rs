@@ -28,6 +28,10 @@ const STEP_ITEMS: usize = 256;
 /// The length from which a vector grows in turns.
 const LONG_VECTOR: usize = 64 << 10;
 
+/// The length from which a buffer of bytes grows in turns, and the bytes between two looks.
+const LONG_BUFFER: usize = 16 << 20;
+const STEP_BYTES: usize = 256 << 10;
+
 thread_local! {
     /// The fibers of this worker that wait for their next turn.
     static WAITING: Cell<u32> = const { Cell::new(0) };
@@ -144,6 +148,48 @@ fn grow<T>(items: &mut Vec<T>) {
     items.extend(paced(former.into_iter()));
 }
 
+/// Appends bytes. It may yield if the buffer is long then.
+#[inline(always)]
+pub fn append(buffer: &mut Vec<u8>, bytes: &[u8]) {
+    if buffer.len() + bytes.len() < LONG_BUFFER {
+        buffer.extend_from_slice(bytes);
+    } else {
+        append_long(buffer, bytes);
+    }
+}
+
+#[inline(never)]
+fn append_long(buffer: &mut Vec<u8>, bytes: &[u8]) {
+    reserve(buffer, bytes.len() + STEP_BYTES);
+    let turn = Turn::default();
+    for piece in bytes.chunks(STEP_BYTES) {
+        if piece.len() == STEP_BYTES {
+            turn.look();
+        }
+        buffer.extend_from_slice(piece);
+    }
+}
+
+/// Makes room for `bytes` more if the buffer is long then. It may yield while the buffer moves.
+#[inline(always)]
+pub fn reserve(buffer: &mut Vec<u8>, bytes: usize) {
+    let length = buffer.len() + bytes;
+    if length >= LONG_BUFFER && length > buffer.capacity() {
+        move_buffer(buffer, length.max(2 * buffer.capacity()));
+    }
+}
+
+#[cold]
+fn move_buffer(buffer: &mut Vec<u8>, capacity: usize) {
+    let mut larger = Vec::with_capacity(capacity);
+    let turn = Turn::default();
+    for piece in buffer.chunks(STEP_BYTES) {
+        turn.look();
+        larger.extend_from_slice(piece);
+    }
+    *buffer = larger;
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -158,6 +204,14 @@ mod tests {
             assert!((before..=time::now()).contains(&(turn.end.get().unwrap() - length)), "{others}");
         }
         assert_eq!(WAITING.get(), 0);
+    }
+
+    #[test]
+    fn a_long_buffer_keeps_its_bytes_when_it_grows() {
+        let piece = Vec::from_iter(0..=250_u8).repeat(30_000);
+        let mut buffer = Vec::new();
+        (0..5).for_each(|_| append(&mut buffer, &piece));
+        assert!(buffer == piece.repeat(5));
     }
 
     #[test]

@@ -24,6 +24,9 @@ pub enum Version {
 /// Values from this length on are sent from where they lie instead of being copied.
 const LARGE_BYTES: usize = 16 * 1024;
 
+/// Room for the copied bytes of an element or a pair. A longer one lets the buffer grow at once.
+const ELEMENT_BYTES: usize = 1 << 20;
+
 /// Capacity that an idle output keeps for its next batch.
 const KEPT_BYTES: usize = 16 * 1024;
 
@@ -361,7 +364,7 @@ impl Output {
             Reply::Array(replies) | Reply::Set(replies) => {
                 let is_set = is_typed && matches!(reply, Reply::Set(_));
                 self.header(if is_set { b'~' } else { b'*' }, replies.len());
-                turn::for_each(replies.iter(), |reply| self.reply(reply, version));
+                turn::for_each(replies.iter(), |reply| self.element(reply, version));
             }
             Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Table(pairs) => {
                 let is_nested = if is_typed {
@@ -378,13 +381,20 @@ impl Output {
                     if is_nested {
                         self.array(2);
                     }
-                    self.reply(first, version);
+                    self.element(first, version);
                     self.reply(second, version);
                 });
             }
             Reply::Strings(shape, strings) => self.strings(*shape, strings, version),
             _ => kv_protocol::unknown_variant(),
         }
+    }
+
+    /// Appends a part of a reply. A long buffer grows before that, because it can yield here.
+    #[inline(always)]
+    fn element(&mut self, reply: &Reply, version: Version) {
+        turn::reserve(&mut self.buffer, ELEMENT_BYTES);
+        self.reply(reply, version);
     }
 
     fn strings(&mut self, shape: Shape, strings: &Strings, version: Version) {

@@ -9,6 +9,7 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_protocol::command::stop::OVER_BUDGET;
 use kv_protocol::command::{Error, Origin, Program, Refusal};
+use kv_protocol::turn;
 use kv_protocol::wire::programs::{self, ORIGIN, ProgramAnswer, RunError, START_BY, TYPED};
 use kv_protocol::wire::requests::Options;
 use kv_values::budget::{Budget, Part, SMALL_BYTES, Scratch};
@@ -127,7 +128,7 @@ fn call<C: Caller + Clone>(
             }
         }
         let Some(part) = parts.recv()? else { break };
-        answers.extend_from_slice(&part.answers);
+        turn::append(&mut answers, &part.answers);
         trailer = part.leader;
         if answers.len() < SMALL_BYTES {
             continue;

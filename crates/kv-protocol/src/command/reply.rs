@@ -215,7 +215,8 @@ impl Reply {
             }
             Reply::Bulk(value) => {
                 out.push(4);
-                put_bytes(out, value);
+                put_varint(out, value.len() as u64);
+                turn::append(out, value);
             }
             Reply::Null => out.push(5),
             Reply::NullArray => out.push(6),

@@ -2,7 +2,6 @@
 
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::{Outcome, Session};
-use kv_protocol::turn::Turn;
 use kv_values::value::Pace;
 use smallvec::SmallVec;
 
@@ -159,7 +158,7 @@ impl KvMachine {
             if many.len() <= TURN_KEYS {
                 many.sort_unstable_by_key(|change| change.order());
             } else {
-                sort_in_turns(&mut many);
+                Pace::sort_in_turns(&mut many, |one, other| one.order().cmp(&other.order()));
             }
             for removal in many.iter().take(TURN_KEYS).filter(|change| change.is_removal()) {
                 self.contents.departed.prefetch(removal.database(), removal.key());
@@ -242,14 +241,4 @@ impl KvMachine {
             self.garbage.push(index, Version::Session(old.client_id, old.revision));
         });
     }
-}
-
-#[cold]
-fn sort_in_turns(changes: &mut [Changed<'_>]) {
-    let turn = Turn::default();
-    let pass = || {
-        turn.look();
-        true
-    };
-    Pace::new(&pass).sort(changes, |one, other| one.order().cmp(&other.order())).expect("nothing stops it");
 }

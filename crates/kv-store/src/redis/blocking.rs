@@ -11,13 +11,14 @@ use kv_protocol::command::program::{decode_replies_with, encode_replies_with};
 use kv_protocol::command::reply::Types;
 use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::command::{Call, Reply};
+use kv_protocol::turn;
 
 use super::number::parse_double;
 use super::spec::*;
 use super::wanted::Needed;
 pub use super::wanted::Wanted;
 use kv_values::value::stream::{Id, Stream};
-use kv_values::value::{Collection, Kind, Value};
+use kv_values::value::{Collection, Kind, Pace, Value};
 
 use super::{Result, Words, WriteBatch, borrow, streams};
 use crate::keyspace::contents::Item;
@@ -123,7 +124,7 @@ pub fn find(words: &[&[u8]]) -> Option<&'static Spec> {
 }
 
 /// Returns what a [`pinned`] request with the row `spec` waits for, each once. The keys may share
-/// the memory of `words`.
+/// the memory of `words`. It may yield.
 pub fn needs(spec: &Spec, words: &[Bytes]) -> Needed {
     let mut needed = Needed::new();
     if spec.group == "stream" {
@@ -131,11 +132,15 @@ pub fn needs(spec: &Spec, words: &[Bytes]) -> Needed {
         needed = streams::Request::parse(Words(&words)).ok().and_then(|it| it.needs()).unwrap_or_default();
     } else {
         let wanted = if spec.group == "list" { Wanted::Element } else { Wanted::Member };
-        for (index, _) in spec.keys_of(&words).filter(|(_, uses)| uses & ACCESS != 0) {
+        for (index, _) in turn::paced(spec.keys_of(&words)).filter(|(_, uses)| uses & ACCESS != 0) {
             needed.push((words[index].clone(), wanted.clone(), Id::ZERO));
         }
     }
-    needed.sort_unstable();
+    if turn::is_short(needed.len()) {
+        needed.sort_unstable();
+    } else {
+        Pace::sort_in_turns(&mut needed, Ord::cmp);
+    }
     needed.dedup_by(|later, first| later.0 == first.0 && later.1 == first.1);
     needed
 }

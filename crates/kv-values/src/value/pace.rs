@@ -3,6 +3,8 @@
 use std::cell::Cell;
 use std::cmp::Ordering;
 
+use kv_protocol::turn::Turn;
+
 /// Comparisons or copies of a record that take about as long as one edit of a tree.
 const STEPS: usize = 64;
 
@@ -35,6 +37,17 @@ impl Pace<'_> {
     pub(super) fn step(&self) -> Option<()> {
         self.steps.set(self.steps.get() + 1);
         if self.steps.get().is_multiple_of(STEPS) { self.edit() } else { self.goes_on.get().then_some(()) }
+    }
+
+    /// A stable sort that may yield, and that nothing stops.
+    #[cold]
+    pub fn sort_in_turns<T>(items: &mut [T], order: impl Fn(&T, &T) -> Ordering) {
+        let turn = Turn::default();
+        let pass = || {
+            turn.look();
+            true
+        };
+        Pace::new(&pass).sort(items, order).expect("nothing stops it");
     }
 
     /// A stable sort. If it is stopped, it takes at most linear time to return `None`.

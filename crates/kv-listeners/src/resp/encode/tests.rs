@@ -208,3 +208,15 @@ fn other_fibers_run_while_a_long_reply_is_encoded() {
         }
     });
 }
+
+#[test]
+fn other_fibers_run_while_a_long_output_grows() {
+    let runtime = kv_process::runtime::start(fiber_runtime::Runtime::builder().workers(1)).unwrap();
+    runtime.block_on(|| {
+        let mut output = Output::new();
+        output.raw(&vec![b'x'; 32 << 20]);
+        let other = fiber_runtime::spawn(|| ());
+        output.reply(&Reply::Array(vec![Reply::Null]), Version::Two);
+        assert!(other.is_finished());
+    });
+}

@@ -13,6 +13,7 @@ use kv_process::runtime::date::unix_time;
 use kv_protocol::command::events::Topic;
 use kv_protocol::command::since::COMPATIBLE_REDIS;
 use kv_protocol::command::{DatabaseCounts, Reply, Role};
+use kv_protocol::turn;
 use kv_script::{self, digest};
 use kv_store::redis;
 use kv_values::budget::{Budget, Part};
@@ -124,7 +125,9 @@ fn clients_section(source: &Source<'_>, put: Put<'_>) {
     put("tracking_clients", &source.server.tracking_table.clients());
     let connections = source.server.listener.list();
     put("pubsub_clients", &connections.iter().filter(|it| it.data.is_subscriber()).count());
-    let keys: BTreeSet<_> = connections.iter().flat_map(|it| it.data.awaited_keys()).collect();
+    // `collect` would sort all keys at once.
+    let mut keys = BTreeSet::new();
+    keys.extend(turn::paced(connections.iter().flat_map(|it| it.data.awaited_keys())));
     put("total_blocking_keys", &keys.len());
 }
 

@@ -45,6 +45,7 @@ use kv_protocol::command::events::Topic;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
 use kv_protocol::command::{Call, Reply};
+use kv_protocol::turn;
 use kv_store::keyspace::WriteBatch;
 use kv_store::keyspace::reserved::{RESERVED_DATABASE, reply_key};
 use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, PRESENCE, decode_reply, encode_reply};
@@ -189,7 +190,7 @@ impl BlockedClients {
         let database = write_batch.database();
         let queues_of = |words: &[Bytes]| {
             let queue = |(key, wanted, after)| (QueueName::new(database, key, wanted), after);
-            Vec::from_iter(blocking::needs(spec, words).into_iter().map(queue))
+            Vec::from_iter(turn::paced(blocking::needs(spec, words).into_iter()).map(queue))
         };
         assert!(
             self.registrations.has(registration),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use fiber_runtime::Runtime;
 use kv_protocol::command::Reply;
 use kv_protocol::command::program::{decode_replies, encode_answers, encode_replies};
@@ -14,6 +15,7 @@ use super::effects::read;
 use super::programs::{START, single};
 use super::work::{commit, each};
 use crate::keyspace::{Bounds, Pending, WriteBatch};
+use crate::redis::blocking::awaited_keys;
 use crate::redis::{Run, Words, find};
 
 /// Returns how often another fiber of the worker runs during `work`.
@@ -122,4 +124,17 @@ fn commands_yield_between_their_keys() {
         let turns = turns_during(move || drop(commit(&mut Driver::new(), &line)));
         assert!(turns >= 4, "{turns} turns");
     }
+}
+
+#[test]
+fn the_keys_of_a_blocking_command_are_sorted_in_turns() {
+    let line = format!("BLPOP {} 0", each(100_000, "key#"));
+    let words = Vec::from_iter(line.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())));
+    assert!(turns_during(move || assert_eq!(awaited_keys(&words).count(), 100_000)) > 0);
+}
+
+#[test]
+fn a_reply_with_few_long_values_is_encoded_in_turns() {
+    let reply = Reply::Array(vec![Reply::Bulk(vec![7; 8 << 20].into()); 5]);
+    assert!(turns_during(move || assert!(encode_answers(&[Ok(reply)], Types::All).len() > 40 << 20)) > 0);
 }
