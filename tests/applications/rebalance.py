@@ -13,6 +13,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from run import PATIENCE, Applications, wait
@@ -59,24 +60,26 @@ def move_slots(program: str, applications: Applications) -> None:
             print(f"shard {move}: all applications went on", flush=True)
 
 
-def main(program: str, *commands: str) -> bool:
+def maintain(program: str, commands: Sequence[str], shards: int, nodes: int, work: Callable[[str, Applications], None]) -> bool:
+    """Does planned work on a new store while the commands run. `nodes` counts for each shard. Returns whether all is well."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="rebalance-") as directory:
         conf, log = Path(directory, "kv.conf"), Path(directory, "log")
-        nodes = (f"node{id}ip={HOST}\nnode{id}port={PEER_PORT + id}\nnode{id}resp={REDIS_PORT + id}\n" for id in range(NODES))
+        lines = (f"node{id}ip={HOST}\nnode{id}port={PEER_PORT + id}\nnode{id}resp={REDIS_PORT + id}\n" for id in range(nodes))
         # A busy machine must not cause an election, which clients would notice.
-        conf.write_text("".join(nodes) + f"election_ms=1000\nstrict_ports=on\ncluster_port_offset={CLUSTER_PORT - REDIS_PORT}\n")
-        start = [program, "cluster", "--shards", "3", "-f", str(conf), "--data", directory]
+        conf.write_text("".join(lines) + f"election_ms=1000\nstrict_ports=on\ncluster_port_offset={CLUSTER_PORT - REDIS_PORT}\n")
+        start = [program, "cluster", "-f", str(conf), "--data", directory, *(["--shards", str(shards)] if shards > 1 else [])]
         with log.open("w") as file:
             cluster = subprocess.Popen(start, stdin=subprocess.DEVNULL, stdout=file, stderr=file)
         applications, is_well = None, False
         try:
-            wait("shards", lambda: "Ctrl-C stops all nodes" in log.read_text())
+            wait("nodes", lambda: "Ctrl-C stops all nodes" in log.read_text())
             addresses = {"REDIS_URL": f"redis://{HOST}:{REDIS_PORT}", "CLUSTER_NODE": f"{HOST}:{CLUSTER_PORT}"}
+            addresses["NODES"] = ",".join(f"{HOST}:{REDIS_PORT + id}" for id in range(nodes))
             applications = started = Applications(commands, {**os.environ, **addresses, "NO_ERRORS": "1"})
             wait("applications", lambda: len(started.started) == len(commands))
             applications.go_on()
-            move_slots(program, applications)
+            work(program, applications)
             is_well = applications.end()
         finally:
             if applications:
@@ -89,4 +92,4 @@ def main(program: str, *commands: str) -> bool:
 
 
 if __name__ == "__main__":
-    sys.exit(not main(*sys.argv[1:]))
+    sys.exit(not maintain(sys.argv[1], sys.argv[2:], shards=3, nodes=NODES, work=move_slots))

@@ -24,17 +24,17 @@ async function wait(look, milliseconds) {
 }
 
 /** Starts a socket.io server with one browser. `received` has the messages of that browser. */
-async function site() {
+async function site(adapter) {
   const http = createServer().listen(0, "127.0.0.1");
   await once(http, "listening");
-  const server = new Server(http, { adapter: createAdapter(await connect(), await connect()) });
+  const server = new Server(http, { adapter });
   const received = [];
   const browser = io(`http://127.0.0.1:${http.address().port}`).on("message", (message) => received.push(message));
   await once(browser, "connect");
   return { server, received };
 }
 
-run({
+const applications = {
   /**
    * Three socket.io servers with the Redis adapter. A step broadcasts at one and waits for the browsers of all.
    *
@@ -48,7 +48,7 @@ run({
       rejections += 1;
       console.error(`socket.io: UNHANDLED REJECTION: ${error}`);
     });
-    const sites = [await site(), await site(), await site()];
+    const sites = await Promise.all(upTo(3).map(async () => site(createAdapter(await connect(), await connect()))));
     let next = 0;
     const broadcast = ({ server }) => {
       server.emit("message", next);
@@ -101,4 +101,8 @@ run({
       },
     };
   },
-});
+};
+
+if (require.main === module) run(applications);
+
+module.exports = { site, wait };
