@@ -67,6 +67,8 @@ class Node:
 
     def __init__(self, command: Sequence[object], log: Path, port: int, http: int = 0, site: Site | None = None) -> None:
         self.command, self.log, self.port, self.http, self.site = [str(word) for word in command], log, port, http, site or Site()
+        # The password of the user `default`, with which `client` logs in.
+        self.password = ""
         self.start()
 
     @property
@@ -101,7 +103,12 @@ class Node:
                 os.kill(child, signal.SIGKILL)
 
     def client(self, timeout: float = PATIENCE) -> Client:
-        return Client(self.site.connect(self.port, timeout))
+        with contextlib.ExitStack() as on_failure:
+            client = on_failure.enter_context(Client(self.site.connect(self.port, timeout)))
+            if self.password:
+                client.call("AUTH", self.password)
+            on_failure.pop_all()
+        return client
 
     def call(self, *command: bytes | str | int) -> Any:
         with self.client() as client:

@@ -3,34 +3,41 @@
 import os
 import sys
 import threading
-from collections.abc import Callable
 
 import redis
 
-Push = Callable[[str, str], object]
+clients: dict[str, redis.Redis | redis.RedisCluster] = {}
 
 
-def connect(mode: str) -> Push:
+def connect(name: str) -> redis.Redis | redis.RedisCluster:
+    _, mode, *variant = name.split("/")
     addresses = (address.split(":") for address in os.environ[mode.upper()].split(","))
     nodes = [(host, int(port)) for host, port in addresses]
-    tls = {"ssl": True} if "TLS_CA" in os.environ else {}
+    user, _, password = "".join(variant).partition(":")
+    options: dict[str, object] = {"ssl": True} if "TLS_CA" in os.environ else {}
+    if password:
+        options |= {"username": user or None, "password": password}
     if mode == "sentinel":
-        return redis.Sentinel(nodes, sentinel_kwargs=tls).master_for("moon", **tls).rpush
+        return redis.Sentinel(nodes, sentinel_kwargs=options).master_for("moon", **options)
     if mode == "cluster":
-        return redis.RedisCluster(startup_nodes=[redis.cluster.ClusterNode(*node) for node in nodes], **tls).rpush
-    return redis.Redis(*nodes[0], **tls).rpush
+        return redis.RedisCluster(startup_nodes=[redis.cluster.ClusterNode(*node) for node in nodes], **options)
+    return redis.Redis(*nodes[0], **options)
 
 
-def write(client: Push, key: str, value: str) -> None:
+def write(name: str, key: str, value: str) -> None:
     outcome = "ok"
     try:
-        client(key, value)
+        if name not in clients:
+            clients[name] = connect(name)
+        clients[name].rpush(key, value)
+        if "/node" in name:
+            clients.pop(name).close()
     except Exception as error:  # noqa: BLE001 - Every exception reaches the application.
         outcome = f"{type(error).__name__}: {str(error)!r}"
     os.write(sys.stdout.fileno(), f"{value} {outcome}\n".encode())
 
 
 if __name__ == "__main__":
-    clients = {name: connect(name.split("/")[1]) for name in sys.argv[1:]}
+    clients |= {name: connect(name) for name in sys.argv[1:]}
     for name, key, value in map(str.split, sys.stdin):
-        threading.Thread(target=write, args=(clients[name], key, value), daemon=True).start()
+        threading.Thread(target=write, args=(name, key, value), daemon=True).start()

@@ -7,6 +7,7 @@ from functools import partial
 
 from harness import Failure
 from harness.servers import PATIENCE
+from libraries import NODE_MODES
 from load import Load
 from store import Store
 
@@ -45,9 +46,9 @@ def transfer(store: Store, load: Load) -> None:
 
 def restart(store: Store, load: Load) -> None:
     """Restarts three machines in turn. Each has one node of every shard."""
-    for machine in zip(*(shard.nodes for shard in store.shards)):
+    for id, machine in enumerate(zip(*(shard.nodes for shard in store.shards))):
         during(load, *(node.stop for node in machine))
-        load.await_progress(OUTAGE)
+        load.await_progress(OUTAGE, but_mode=NODE_MODES[id])
         for node in machine:
             node.start()
         during(load, *(shard.wait_until_ready for shard in store.shards))

@@ -51,12 +51,16 @@ class Client:
     library: Library
     mode: str
     options: str = ""
+    # USER:PASSWORD. An empty user stands for a login with only a password.
+    login: str = ""
 
     @property
     def name(self) -> str:
-        return f"{self.library.title.split()[0]}/{self.mode}" + ("/tuned" if self.options else "")
+        return "/".join(filter(None, [self.library.title.split()[0], self.mode, "tuned" if self.options else self.login]))
 
 
+# The modes of standalone clients that connect to one node, and are closed after one write.
+NODE_MODES = ("node0", "node1", "node2")
 GLIDE_MODES = ("standalone", "cluster")
 REFRESH = {"cluster": "`enablePeriodicRefresh` 1 s, `REJECT_COMMANDS`"}
 LIBRARIES = [

@@ -1,9 +1,14 @@
 """Writes through the programs of the libraries, and counts what became of each write.
 
-A program gets the names of its clients as arguments: LIBRARY/MODE, or LIBRARY/MODE/tuned. The
-variables STANDALONE, SENTINEL and CLUSTER have the addresses for each mode, and TLS_CA is set if
-they need TLS. For each input line `CLIENT KEY VALUE`, the program appends the value to that list,
-beside the writes in flight. Then it prints `VALUE ok` or `VALUE ERROR`. A program never retries.
+A program gets the names of its clients as arguments: LIBRARY/MODE, LIBRARY/MODE/tuned or
+LIBRARY/MODE/USER:PASSWORD, where the user may be empty. The variables STANDALONE, SENTINEL and
+CLUSTER have the addresses for each mode, and TLS_CA is set if they need TLS. For each input line
+`CLIENT KEY VALUE`, the program appends the value to that list, beside the writes in flight. Then
+it prints `VALUE ok` or `VALUE ERROR`. A program never retries.
+
+In the modes node0 to node2, a standalone client connects to the address in NODE0 to NODE2. The
+program creates that client for a write, and closes it after its first success. So it keeps logging
+in, and a connection that a starting node has accepted is used until that node serves.
 """
 
 import itertools
@@ -20,12 +25,15 @@ from subprocess import PIPE, Popen
 
 from harness import Failure
 from harness.servers import Node
-from libraries import PHP, Client
+from libraries import NODE_MODES, PHP, Client
 
 # A client has one writer for each hash tag. With two shards, the second tag is on shard 1.
+# Clients with a login are many, so each has only one writer.
 TAGS = ("b", "a", "c")
 # The writes that a writer must complete after an event.
 SUCCESSES = 3
+# The seconds between the success of a client for one write and the next client. Creating one costs much CPU time.
+REST = 1
 
 
 @dataclass
@@ -80,6 +88,7 @@ class Writer:
     successes: int = 0
     is_busy: bool = False
     waiting_since: float | None = None
+    rests_until: float = 0
 
 
 class Load:
@@ -93,7 +102,8 @@ class Load:
         self.values = itertools.count()
         self.programs: dict[Path, Program] = {}
         self.writers: list[Writer] = []
-        for number, (client, tag) in enumerate(itertools.product(clients, TAGS)):
+        tagged = [(client, tag) for client in clients for tag in (TAGS[:1] if client.login else TAGS)]
+        for number, (client, tag) in enumerate(tagged):
             command = client.library.program
             # PHP has no threads, so it needs a process for each writer.
             log = logs / f"{Path(command[0]).name}{number if command == PHP else ''}.log"
@@ -130,7 +140,7 @@ class Load:
 
     def send(self) -> None:
         for writer in self.writers:
-            if not writer.is_busy:
+            if not writer.is_busy and time.monotonic() >= writer.rests_until:
                 value = next(self.values)
                 self.in_flight[value] = writer
                 writer.is_busy = True
@@ -151,15 +161,18 @@ class Load:
             writer.acknowledged.add(int(value))
             writer.successes += 1
             writer.waiting_since = None
+            if writer.client.mode in NODE_MODES:
+                writer.rests_until = now + REST
         else:
             outcome.errors[result] += 1
 
-    def await_progress(self, seconds: float) -> set[Client]:
+    def await_progress(self, seconds: float, but_mode: str = "") -> set[Client]:
         """Waits until all writers succeed again. Marks and returns the clients that do not."""
-        for writer in self.writers:
+        writers = [writer for writer in self.writers if writer.client.mode != but_mode]
+        for writer in writers:
             writer.successes = 0
-        self.run_until(lambda: all(writer.successes >= SUCCESSES for writer in self.writers), seconds)
-        stuck = {writer.client for writer in self.writers if writer.successes < SUCCESSES}
+        self.run_until(lambda: all(writer.successes >= SUCCESSES for writer in writers), seconds)
+        stuck = {writer.client for writer in writers if writer.successes < SUCCESSES}
         for client in stuck:
             self.outcomes[client, self.event].is_stuck = True
         return stuck

@@ -17,10 +17,11 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
 
+import logins
 import stackexchange
 from events import crash, freeze, move, restart, start, transfer
 from harness import Failure
-from harness.script import Session, duration, progress, select
+from harness.script import Session, duration, positive, progress, select
 from harness.servers import PATIENCE
 from libraries import BUILT, CLIENTS, Client
 from load import Load, Outcome
@@ -33,6 +34,7 @@ class Scenario:
     shards: int
     events: list[Callable[[Store, Load], None]]
     has_tls: bool = False
+    has_logins: bool = False
 
 
 # Each fault has a new store and new clients, so that it finds all clients at the node that fails.
@@ -40,6 +42,7 @@ SCENARIOS = {
     "planned": Scenario(1, [transfer, restart]),
     "planned-shards": Scenario(2, [transfer, move, restart]),
     "planned-tls": Scenario(2, [transfer, move, restart], has_tls=True),
+    "logins": Scenario(1, [restart], has_logins=True),
     "crash": Scenario(1, [crash]),
     "crash-shards": Scenario(2, [crash]),
     "freeze": Scenario(1, [freeze]),
@@ -56,6 +59,8 @@ def play(name: str, clients: list[Client], options: argparse.Namespace) -> dict[
         for number, server in enumerate([*store.shards, store.balancer]):
             for node in server.nodes:
                 session.callback(shutil.copy, node.log, logs / f"server-{number}-{node.log.name}")
+        if scenario.has_logins:
+            logins.prepare(store.first, options.keys)
         load = session.enter_context(contextlib.closing(Load(clients, store.environment(), logs, options.interval)))
         session.callback(report, name, load.outcomes)
         for event in [start, *scenario.events]:
@@ -65,14 +70,17 @@ def play(name: str, clients: list[Client], options: argparse.Namespace) -> dict[
             load.await_replies(PATIENCE)
             stackexchange.replay(store)
         load.compare(store.first.leader())
+        if scenario.has_logins:
+            logins.check(store.first, load)
         return load.outcomes
 
 
 def report(scenario: str, outcomes: dict[tuple[Client, str], Outcome]) -> None:
-    print(f"{scenario:35} writes errors lost doubled  pause")
+    width = max((len(client.name) for client, _ in outcomes), default=0)
+    print(f"{scenario:{10 + width}} writes errors lost doubled  pause")
     for (client, event), it in outcomes.items():
         counts = f"{it.writes:6} {it.errors.total():6} {it.lost:4} {it.doubled:7} {it.pause:4.1f} s"
-        print(f"{event:9} {client.name:25} {counts}{' stuck' if it.is_stuck else ''}", flush=True)
+        print(f"{event:9} {client.name:{width}} {counts}{' stuck' if it.is_stuck else ''}", flush=True)
         for error, count in it.errors.most_common(3):
             print(f"    {count} x {error[:300]}")
 
@@ -86,6 +94,11 @@ def main(options: argparse.Namespace) -> None:
         raise Failure("docs/develop/clients.md has other libraries, versions or options: run with --write")
     complaints = []
     for name in select("scenario", options.scenarios, list(SCENARIOS)):
+        if SCENARIOS[name].has_logins:
+            # The table does not apply: a client of one node fails while that node is down.
+            play(name, logins.variants(clients), options)
+            progress(f"{name}: no login was refused")
+            continue
         # The start comes last, when --write has filled the cell that it needs.
         for (client, event), outcome in reversed(play(name, clients, options).items()):
             # The start may cost a client what the mildest event does, such as a short timeout.
@@ -106,6 +119,7 @@ if __name__ == "__main__":
     parser.add_argument("scenarios", nargs="*", help=f"{', '.join(SCENARIOS)}; all by default")
     parser.add_argument("--clients", default="", metavar="REGEX", help="only clients with such a name, such as Jedis/cluster")
     parser.add_argument("--interval", type=duration, default=0.1, help="seconds between the writes of a writer (%(default)s)")
+    parser.add_argument("--keys", type=positive, default=300_000, help="keys that a node loads in the scenario logins (%(default)s)")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting for the nodes")
     parser.add_argument("--write", action="store_true", help="add the results to the table; delete a row first to measure it anew")
     parser.set_defaults(programs=None, no_build=True)

@@ -70,6 +70,7 @@ def check_all(store: Store) -> bool:
 
 
 def handshake(node: Node, mode: str, commands: list[str]) -> dict[str, Any]:
+    commands = [f"AUTH {node.password}", *commands] if node.password else commands
     with Resp3(node.site.connect(node.port + OFFSETS[mode], PATIENCE)) as client:
         replies = dict(zip(commands, client.pipeline([command.split() for command in commands])))
     errors = {command: str(reply) for command, reply in replies.items() if isinstance(reply, ErrorReply)}

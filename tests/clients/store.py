@@ -115,6 +115,7 @@ class Store:
     def environment(self) -> dict[str, str]:
         """Returns the variables by which the programs find the store."""
         variables = {"STANDALONE": self.balancer.nodes[0].address}
+        variables |= {f"NODE{id}": node.address for id, node in enumerate(self.first.nodes)}
         for mode in ("sentinel", "cluster"):
             variables[mode.upper()] = ",".join(f"127.0.0.1:{node.port + OFFSETS[mode]}" for node in self.first.nodes)
         return variables | (self.tls.environment() if self.tls else {})

@@ -13,11 +13,13 @@ import redis.clients.jedis.UnifiedJedis;
 final class WithJedis {
     static BiConsumer<String, String> connect(Target target) {
         var nodes = new LinkedHashSet<>(target.addresses().stream().map(HostAndPort::from).toList());
-        var config = DefaultJedisClientConfig.builder().sslOptions(Target.HAS_TLS ? SslOptions.builder().build() : null).build();
+        var config = DefaultJedisClientConfig.builder().sslOptions(Target.HAS_TLS ? SslOptions.builder().build() : null)
+            .user(target.user()).password(target.password()).build();
         UnifiedJedis client = switch (target.mode()) {
             case "sentinel" -> {
                 var builder = RedisSentinelClient.builder().masterName(Target.MASTER).sentinels(nodes);
-                yield (Target.HAS_TLS ? builder.sentinelClientConfig(config).clientConfig(config) : builder).build();
+                var needsConfig = Target.HAS_TLS || target.password() != null;
+                yield (needsConfig ? builder.sentinelClientConfig(config).clientConfig(config) : builder).build();
             }
             case "cluster" -> RedisClusterClient.builder().nodes(nodes).clientConfig(config).build();
             default -> {
@@ -26,6 +28,7 @@ final class WithJedis {
                 yield RedisClient.builder().hostAndPort(nodes.iterator().next()).clientConfig(config).poolConfig(pool).build();
             }
         };
+        target.closers().add(client::close);
         return client::rpush;
     }
 }

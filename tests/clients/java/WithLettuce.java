@@ -7,6 +7,7 @@ import io.lettuce.core.cluster.ClusterTopologyRefreshOptions;
 import io.lettuce.core.cluster.RedisClusterClient;
 import java.time.Duration;
 import java.util.function.BiConsumer;
+import java.util.stream.Stream;
 
 /** One connection of Lettuce, which all threads share. */
 final class WithLettuce {
@@ -14,18 +15,36 @@ final class WithLettuce {
         RedisListCommands<String, String> commands = switch (target.mode()) {
             case "sentinel" -> {
                 var url = Target.SCHEME + "-sentinel://" + String.join(",", target.addresses()) + "#" + Target.MASTER;
-                yield RedisClient.create(url).connect().sync();
+                yield connect(target, url);
             }
             case "cluster" -> {
-                var client = RedisClusterClient.create(target.urls().stream().map(RedisURI::create).toList());
+                var client = RedisClusterClient.create(target.urls().stream().map(url -> withLogin(target, url)).toList());
                 if (target.isTuned()) {
                     client.setOptions(tunedOptions());
                 }
                 yield client.connect().sync();
             }
-            default -> RedisClient.create(target.urls().get(0)).connect().sync();
+            default -> connect(target, target.urls().get(0));
         };
         return commands::rpush;
+    }
+
+    private static RedisListCommands<String, String> connect(Target target, String url) {
+        var client = RedisClient.create(withLogin(target, url));
+        target.closers().add(client::shutdown);
+        return client.connect().sync();
+    }
+
+    private static RedisURI withLogin(Target target, String url) {
+        var uri = RedisURI.create(url);
+        Stream.concat(Stream.of(uri), uri.getSentinels().stream()).forEach(server -> {
+            if (target.user() != null) {
+                server.setAuthentication(target.user(), target.password());
+            } else if (target.password() != null) {
+                server.setAuthentication(target.password());
+            }
+        });
+        return uri;
     }
 
     static ClusterClientOptions tunedOptions() {

@@ -20,6 +20,14 @@ final class WithSpring {
             case "cluster" -> new RedisClusterConfiguration(target.addresses());
             default -> LettuceConnectionFactory.createRedisConfiguration(target.urls().get(0));
         };
+        if (target.password() != null && servers instanceof RedisConfiguration.WithAuthentication login) {
+            login.setUsername(target.user());
+            login.setPassword(target.password());
+            if (servers instanceof RedisSentinelConfiguration sentinels) {
+                sentinels.setSentinelUsername(target.user());
+                sentinels.setSentinelPassword(target.password());
+            }
+        }
         var options = LettuceClientConfiguration.builder();
         if (Target.HAS_TLS) {
             options.useSsl();
@@ -28,6 +36,7 @@ final class WithSpring {
             options.clientOptions(WithLettuce.tunedOptions());
         }
         var factory = new LettuceConnectionFactory(servers, options.build());
+        target.closers().add(factory::destroy);
         factory.start();
 
         var objects = new RedisTemplate<String, Object>();
