@@ -215,6 +215,8 @@ fn other_fibers_run_while_a_long_output_grows() {
     runtime.block_on(|| {
         let mut output = Output::new();
         output.raw(&vec![b'x'; 32 << 20]);
+        // The header fits, and the element may not.
+        output.buffer.truncate((32 << 20) - 100);
         let other = fiber_runtime::spawn(|| ());
         output.reply(&Reply::Array(vec![Reply::Null]), Version::Two);
         assert!(other.is_finished());
