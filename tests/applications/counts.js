@@ -3,11 +3,12 @@
 const assert = require("node:assert/strict");
 const { createAdapter } = require("@socket.io/redis-adapter");
 const Redis = require("ioredis");
-const { createClient } = require("redis");
+const { createClient, createCluster } = require("redis");
 const { patience, run, upTo } = require("./steps");
 const { site, wait } = require("./subscribers");
 
 const nodes = process.env.NODES.split(",");
+const clusterUrl = `redis://${process.env.CLUSTER_NODE}`;
 
 /**
  * One socket.io server for each node. In a step every server broadcasts, fetches all sockets and asks the other servers.
@@ -17,7 +18,7 @@ const nodes = process.env.NODES.split(",");
 async function servers(key, connect) {
   const start = async (node) => {
     const [publisher, subscriber] = [await connect(node), await connect(node)];
-    for (const client of [publisher, subscriber]) client.on("error", (error) => console.error(`${key}: ${error}`, error.lastNodeError ?? ""));
+    for (const client of [publisher, subscriber]) client.on("error", (error) => assert.fail(error));
     const { server, received } = await site(createAdapter(publisher, subscriber, { key }));
     server.on("who", (reply) => reply(node));
     // The adapter does not wait for its subscriptions. They are confirmed before this one.
@@ -48,6 +49,10 @@ async function servers(key, connect) {
 run({
   "socket.io on the Redis port": () => servers("plain", (node) => createClient({ url: `redis://${node}` }).connect()),
 
-  // With ioredis, the adapter adds up the counts of all nodes. With node-redis it leaves out the replicas, in Redis Cluster too.
-  "socket.io on the cluster port": () => servers("cluster", () => new Redis.Cluster([`redis://${process.env.CLUSTER_NODE}`])),
+  // ioredis subscribes at any node, and the adapter adds up the counts of all nodes.
+  // Creating the clients of node-redis can block this process for longer than the default timeout of one second.
+  "socket.io with ioredis Cluster": () => servers("ioredis", () => new Redis.Cluster([clusterUrl], { slotsRefreshTimeout: patience })),
+
+  // node-redis subscribes at a master, and the adapter adds up the counts of the masters.
+  "socket.io with node-redis Cluster": () => servers("node-redis", () => createCluster({ rootNodes: [{ url: clusterUrl }] }).connect()),
 });
