@@ -51,7 +51,7 @@ pub fn daemonize(input: &[u8]) -> Result<bool, String> {
         rustix::process::setsid().map_err(|error| failed(error.into()))?;
         return Ok(false);
     }
-    let mut arguments = std::env::args_os();
+    let mut arguments = kv_process::arguments::original().iter().cloned();
     let mut command = Command::new(std::env::current_exe().map_err(failed)?);
     command.arg0(arguments.next().unwrap_or_default()).args(arguments).env(DAEMON_VARIABLE, "1");
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());

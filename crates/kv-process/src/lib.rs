@@ -5,6 +5,7 @@
 #![deny(unsafe_code)]
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 
+pub mod arguments;
 pub mod background;
 pub mod durable;
 pub mod logging;

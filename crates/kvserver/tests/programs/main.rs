@@ -238,6 +238,11 @@ fn signal(pid: u32, name: &str) {
     assert!(status.success(), "cannot send {name} to {pid}");
 }
 
+/// What `ps` shows of a process.
+fn shown_arguments(pid: u32) -> String {
+    std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap().replace('\0', " ")
+}
+
 fn text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
@@ -271,6 +276,22 @@ fn a_service_manager_is_notified_when_the_node_serves_lives_and_stops() {
     // A socket that nobody reads fills up, and blocks its sender.
     drop(socket);
     assert!(node.wait_for_end().success());
+}
+
+#[test]
+fn a_password_of_a_flag_leaves_the_list_of_processes_and_outlasts_a_reload() {
+    let (fixture, ports) = Fixture::with_listeners("");
+    let mut command = Command::new("env");
+    command.args(["--default-signal=HUP", server_path()]);
+    let flags = ["--set", "password=hunter1", "--set=rename_commands=keys hunter2"];
+    let mut node = Guard::start(&mut fixture.run_with(command, &flags));
+    let mut log = Lines::of(node.0.stderr.take().unwrap());
+    fixture.wait_until_served();
+    let shown = shown_arguments(node.0.id());
+    assert!(!shown.contains("hunter") && shown.contains(" --set password=******* "), "{shown}");
+    node.signal("HUP");
+    log.wait_for("reloaded");
+    assert!(redis(ports.resp, "AUTH hunter1").starts_with("+OK"));
 }
 
 #[test]

@@ -3,10 +3,13 @@
 
 use std::process::ExitCode;
 
+use kv_process::arguments;
+
 /// The allocator of `kvserver`, so that a restore takes the same time and memory under both names.
 #[global_allocator]
 static ALLOCATOR: kv_alloc::Allocator = kv_alloc::Allocator;
 
 fn main() -> ExitCode {
-    kvserver::ctl::main(std::env::args_os())
+    arguments::hide(|name| usize::from(name == "--sentinel-login"));
+    kvserver::ctl::main(arguments::original().to_vec())
 }

@@ -12,6 +12,7 @@ mod cluster;
 mod command_line;
 mod loopback;
 mod recover;
+mod secrets;
 mod shards;
 mod single;
 
@@ -226,19 +227,22 @@ impl TypedValueParser for Assignment {
 }
 
 fn main() -> ExitCode {
-    let name = std::env::args_os().next().unwrap_or_default();
+    let words = kv_process::arguments::original().to_vec();
+    let path = words.first().cloned().unwrap_or_default();
+    let name = Path::new(&path).file_name().and_then(OsStr::to_str).unwrap_or_default();
+    secrets::hide(name);
     // Packages and images install the other programs as links to this one.
-    match Path::new(&name).file_name().and_then(OsStr::to_str) {
-        Some("kvctl") => return ctl::main(std::env::args_os()),
-        Some("redis-cli" | "valkey-cli") => return redis_server::cli::main(std::env::args_os()),
-        Some("redis-server" | "valkey-server") => {
+    match name {
+        "kvctl" => return ctl::main(words),
+        "redis-cli" | "valkey-cli" => return redis_server::cli::main(words),
+        "redis-server" | "valkey-server" => {
             prepare_memory();
-            return redis_server::main(std::env::args_os());
+            return redis_server::main(words);
         }
         _ => {}
     }
     let program = Arguments::command();
-    let words = command_line::arranged(&program, std::env::args_os().collect());
+    let words = command_line::arranged(&program, words);
     let arguments = match Arguments::try_parse_from(&words) {
         Ok(arguments) => arguments,
         Err(error) => {

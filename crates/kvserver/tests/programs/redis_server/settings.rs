@@ -158,3 +158,17 @@ fn the_default_channels_apply_to_new_users_to_reset_and_to_selectors() {
     assert_eq!(volume.ask("acl setuser late reset +@all"), "OK");
     assert_eq!(publishers(), ["declared", "new", "selector", "late"]);
 }
+
+#[test]
+fn secrets_leave_the_list_of_processes() {
+    let volume = Volume::new();
+    let flags = "--requirepass|--hunter1|--masterauth=hunter2|--user|app|on|>hunter3|+@all|--dbfilename|kept|\
+        --user other on >hunter4 +@all|--rename-command|keys|hunter5";
+    let server = volume.start(&Vec::from_iter(flags.split('|')));
+    let shown = shown_arguments(server.process.0.id());
+    assert!(!shown.contains("hunter") && shown.contains("--masterauth=******* --user"), "{shown}");
+    assert!(shown.contains(" --dbfilename kept "), "{shown}");
+    for login in ["-a --hunter1", "--user app -a hunter3", "--user other -a hunter4"] {
+        assert_eq!(volume.ask(&format!("{login} ping")), "PONG", "{login}");
+    }
+}
