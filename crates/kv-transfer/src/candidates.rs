@@ -5,10 +5,12 @@
 //! |---|---|
 //! | is older | takes the append-only files |
 //! | is newer, and has the same keys | takes the append-only files |
+//! | is beside a `dump.rdb`, and shares no key with them | takes the append-only files |
 //! | is newer, and has other keys | is refused: the user chooses |
 //!
 //! The dates alone do not decide, because a graceful shutdown of Redis writes the RDB file last.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -30,6 +32,9 @@ const HEAD_BYTES: u64 = 128;
 
 /// An RDB file that was changed this long after it was begun is a copy.
 const LONGEST_SAVE: SignedDuration = SignedDuration::from_hours(1);
+
+/// The default of `dbfilename`.
+const USUAL_NAME: &str = "dump.rdb";
 
 /// Shows both names with their dates.
 pub struct Candidates {
@@ -79,7 +84,7 @@ impl fmt::Display for Candidates {
 }
 
 /// Compares the append-only files that were found in `source` with the RDB files there, which may
-/// have any `dbfilename`. Returns a warning for each older one.
+/// have any `dbfilename`. Returns a warning for each older or unrelated one.
 ///
 /// # Errors
 /// A newer RDB file has other keys than `replayed`.
@@ -90,11 +95,16 @@ pub(crate) fn check_directory(
 ) -> Result<Vec<String>, String> {
     let paths = source.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
     let is_rdb = |path: &PathBuf| path.extension().is_some_and(|it| it == "rdb") && path.is_file();
+    // Without a file of the usual name, any file may be the server's own, also with all new keys.
+    let has_usual = source.join(USUAL_NAME).is_file();
     let mut warnings = Vec::new();
-    for rdb in paths.filter(|path| is_rdb(path) && !is_base(path)) {
+    for rdb in paths.filter(|path| is_rdb(path) && !is_base(path) && !is_temporary(path)) {
         let both = Candidates::new(&rdb, files);
         if !both.is_rdb_newer() {
             warnings.push(format!("the directory has {both}: the older RDB file is left out"));
+        } else if has_usual && !rdb.ends_with(USUAL_NAME) && !shares_a_key(&rdb, replayed) {
+            warnings
+                .push(format!("{} shares no key with the append-only files, and is left out", rdb.display()));
         } else if !both.have_same_keys(replayed) {
             return Err(format!(
                 "{both} have different keys. Name the one to import: {} or {}",
@@ -108,6 +118,27 @@ pub(crate) fn check_directory(
 
 fn is_base(path: &Path) -> bool {
     path.as_os_str().as_encoded_bytes().ends_with(b".base.rdb")
+}
+
+/// Whether Redis writes the file during a save or a full copy: `temp-PID.rdb`, `temp-TIME.PID.rdb`.
+fn is_temporary(path: &Path) -> bool {
+    let numbers = path.file_stem().and_then(|stem| stem.to_str()?.strip_prefix("temp-"));
+    numbers.is_some_and(|numbers| numbers.split('.').all(|number| number.parse::<u64>().is_ok()))
+}
+
+/// Whether the readable part of an RDB file has the name of a key of `replayed`.
+fn shares_a_key(rdb: &Path, replayed: &File) -> bool {
+    let own: HashSet<u64> = names(replayed).collect();
+    File::open(rdb).is_ok_and(|file| names(&file).any(|name| own.contains(&name)))
+}
+
+/// Returns a hash for each key of an RDB file, up to its first damage.
+fn names(mut file: &File) -> impl Iterator<Item = u64> {
+    let mut reader = file.rewind().ok().and_then(|()| Reader::new(BufReader::new(file)).ok());
+    std::iter::from_fn(move || reader.as_mut()?.next().ok()?).filter_map(|part| match part {
+        Part::Key { database, key, .. } => Some(hash((database, key))),
+        _ => None,
+    })
 }
 
 fn changed(path: &Path) -> Option<Timestamp> {

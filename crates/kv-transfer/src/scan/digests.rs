@@ -70,6 +70,10 @@ impl Digests {
         let deadline = deadline_from(entry.asked_ms);
         let mut first_expiry = deadline;
         let value = match &entry.content {
+            // `PFCOUNT` updates the count that bytes 8 to 15 of a HyperLogLog cache.
+            Content::Value(Value::String(string)) if string.starts_with(b"HYLL") && string.len() >= 16 => {
+                self.hasher.hash_one((&string[..8], &string[16..]))
+            }
             Content::Value(Value::String(string)) => self.hasher.hash_one(string),
             Content::Value(Value::Collection(collection)) => {
                 if collection.next_expiry() != 0 {

@@ -3,7 +3,7 @@
 //! | the server | what shows a write | what hides it |
 //! |---|---|---|
 //! | a master | `rdb_changes_since_last_save`, which does not count expiry | a save resets it |
-//! | a master that has saved | the calls of write commands | a call may have changed nothing |
+//! | a master that has saved, or answered `PFCOUNT` | the calls of write commands | a call may have changed nothing |
 //! | a replica | the calls of write commands, and its offset | expiry arrives as a deletion |
 //! | Moon | nothing | the counters are those of one node |
 //!
@@ -186,12 +186,15 @@ fn compare(before: &Info, after: &Info) -> Change {
     // Redis 6 does not count its saves, and the time of the last one is in seconds.
     let has_saved = ["rdb_saves", "rdb_last_save_time", "rdb_bgsave_in_progress"].into_iter().any(differs)
         || is_called(&|name| ["save", "bgsave", "flushall"].contains(&name));
-    let may_have_written = match has_saved {
+    let has_changes = differs("rdb_changes_since_last_save");
+    // `PFCOUNT` counts as a change when it stores its result in the key.
+    let is_counter_vague = has_saved || (has_changes && is_called(&|name| name == "pfcount"));
+    let may_have_written = match is_counter_vague {
         true => is_called(&may_write) || after.calls().next().is_none(),
-        false => differs("rdb_changes_since_last_save"),
+        false => has_changes,
     };
     if !after.is_replica() {
-        return match (may_have_written, has_saved) {
+        return match (may_have_written, is_counter_vague) {
             (false, _) => Change::None,
             (true, true) => Change::Possible,
             (true, false) => Change::Certain,
