@@ -15,6 +15,7 @@
 //! which shares the bytes of the former one up to a [`Fork`]. An offset means nothing without its
 //! ID.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use bytes::Bytes;
@@ -30,6 +31,10 @@ pub const FOLLOW_LOAD: &str = "followload";
 
 /// A replica gets the number of a failback on this channel, after the last write of the store.
 pub const FAILBACK_CHANNEL: &str = "__moon__:failback";
+
+/// Most keys in [`Link::skipped`] of all links, which each entry of the stream writes again. A copy
+/// with more is refused.
+pub const MAX_SKIPPED: usize = 4096;
 
 /// The record in a [reserved key](crate::command::reserved::SOURCE).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,6 +79,10 @@ pub struct Link {
     /// up to 0.5.0 has written the record.
     #[serde(default)]
     pub left_out: Option<u64>,
+    /// Those of them that exceed a limit of the store, which would execute commands on them. Each
+    /// is its database and the [hash](crate::command::position::hash) of its name.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub skipped: BTreeSet<(u8, u64)>,
 }
 
 /// The history `id` has the first `offset` bytes of the history `former`.

@@ -12,6 +12,7 @@ use kv_values::rdb::payload::foreign_type;
 
 use super::missing::lack;
 use super::shards::require_no_keys;
+use super::skipped::{self, NEEDS_SKIPPED};
 use super::spec::*;
 use super::{ErrorReply, Reply, Result, Route, Words, WriteBatch, execute, find, optional, parse_integer};
 use crate::replication::stream::take_unit;
@@ -247,6 +248,9 @@ pub(super) fn apply_command(
     let database = database.ok_or_else(|| format!("there is no database {}", link.database))?;
     let spec = find(&words).filter(|spec| !spec.has(INTERNAL | LUA | LOCAL));
     let spec = spec.ok_or_else(|| format!("unknown command: {}", lack(words[0])))?;
+    if !skipped::admit(link, spec, database, words)? {
+        return Ok(());
+    }
     spec.check_reserved(database, &words)?;
     let own = batch.ownership();
     let is_own = match spec.route(database, &words) {
@@ -268,6 +272,10 @@ pub(super) fn apply_command(
             Err(payload
                 .and_then(|it| foreign_type(it))
                 .map_or(error.into_owned(), |it| format!("Moon has no {it}")))
+        }
+        // A master sends only a `COPY` that has succeeded. Its key has a type that the store lacks.
+        (None, Reply::Integer(0)) if spec.name == "copy" && link.left_out > Some(0) => {
+            Err(NEEDS_SKIPPED.to_owned())
         }
         (None, _) => Ok(()),
     }

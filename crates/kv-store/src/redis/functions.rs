@@ -298,11 +298,12 @@ fn restore(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     }
     // Nothing is changed unless everything can be.
     let mut names = BTreeSet::new();
+    let restored = BTreeSet::from_iter(libraries.iter().map(|library| library.name.as_bytes()));
     for function in libraries.iter().flat_map(|library| &library.functions) {
         let owner = if policy == "flush" { None } else { kept(batch, &function_key(&function.name)) };
         let owner = owner.as_deref().and_then(|entry| entry.splitn(3, |byte| *byte == b' ').nth(2));
-        let is_replaced = |owner: &[u8]| libraries.iter().any(|library| library.name.as_bytes() == owner);
-        if !names.insert(function.name.to_ascii_lowercase()) || owner.is_some_and(|owner| !is_replaced(owner))
+        if !names.insert(function.name.to_ascii_lowercase())
+            || owner.is_some_and(|owner| !restored.contains(owner))
         {
             return Err(format!("ERR Function {} already exists", function.name).into());
         }

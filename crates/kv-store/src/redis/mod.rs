@@ -60,6 +60,7 @@ mod scripts;
 mod server;
 mod sets;
 mod shards;
+mod skipped;
 mod sort;
 mod sorted_sets;
 mod streams;

@@ -1,13 +1,15 @@
 //! The first copy. The time of the log stops before a master makes its file, so that no key
 //! expires here whose TTL is renewed in the stream after that file.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_runtime::{Scope, time};
 use kv_process::runtime::date::unix_time;
-use kv_protocol::source::{Link, Phase, Source, Step, WayBackStep};
+use kv_protocol::command::Call;
+use kv_protocol::source::{Link, MAX_SKIPPED, Phase, Source, Step, WayBackStep};
 use kv_values::rdb::Part;
 use redis::cmd;
 
@@ -17,7 +19,7 @@ use super::origin::Origin;
 use super::store::Store;
 use super::{Fault, Import, large_stack};
 use crate::import::{check_part, load_part, read};
-use crate::load::{Loader, Policy, Preflight, counted};
+use crate::load::{Loader, Policy, Preflight, counted, write_shared};
 use crate::redis::{Connection, ServerAddress, typed};
 use crate::servers::{CLIENT_BYTES, Info};
 
@@ -109,12 +111,15 @@ pub(super) fn make<'scope>(
     store.step_each(|shard| begin(former(shard)))?;
     // A failback must not give this source the settings and the Sentinels of an earlier one.
     store.way_back(WayBackStep::Forget)?;
-    let loads = libraries.into_iter().map(|code| vec!["FUNCTION".into(), "LOAD".into(), code]);
-    for words in [vec!["FUNCTION".into(), "FLUSH".into()]].into_iter().chain(loads) {
-        store
-            .change_functions(&Step::Permit { copy, at: None, id: None }, words)
-            .map_err(Fault::into_text)?;
-    }
+    let permit = Step::Permit { copy, at: None, id: None };
+    let change = |words| store.change_functions(&permit, words).map_err(Fault::into_text);
+    change(vec!["FUNCTION".into(), "FLUSH".into()])?;
+    let load =
+        |code| Call { database: 0, words: vec!["FUNCTION".into(), "LOAD".into(), "REPLACE".into(), code] };
+    let loads = Vec::from_iter(libraries.into_iter().map(load));
+    write_shared(store.clerk, loader.command_bytes(), permit.program([]).calls().first(), &loads, |loads| {
+        loads.into_iter().try_for_each(|load| change(load.words))
+    })?;
     loader.copy = Some(copy);
     for (file, _) in &files {
         read(file, |part| {
@@ -185,7 +190,7 @@ fn await_time(master: &ServerAddress, time_ms: u64) -> Result<(), Fault> {
 struct Checked<'a> {
     loader: Loader<'a>,
     links: Vec<Link>,
-    libraries: Vec<Bytes>,
+    libraries: BTreeSet<Bytes>,
 }
 
 /// The first pass over the files.
@@ -210,7 +215,15 @@ fn check<'a>(
             database,
             idle_bytes: 0,
             left_out: Some(preflight.refused_keys() - refused_before),
+            skipped: preflight.take_oversized(),
         });
+    }
+    if import.skips_others && links.iter().map(|link| link.skipped.len()).sum::<usize>() > MAX_SKIPPED {
+        return Err(format!(
+            "nothing is written, because more than {MAX_SKIPPED} keys exceed the limits of the cluster, which \
+             cannot keep track of that many while it follows. Raise max_value_bytes, or stop the writers and \
+             import without --follow"
+        ));
     }
     let libraries = preflight.take_libraries();
     Ok(Checked {

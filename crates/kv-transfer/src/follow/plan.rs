@@ -331,15 +331,14 @@ fn keys(facts: &Facts) -> (Outcome, String) {
         (Some(count), None) => (
             Outcome::Warning,
             format!(
-                "only the source has {}. Keep its data, and do not make it a replica. If clients have changed \
-                 such a key since the copy, Moon may have a part of its value",
+                "only the source has {}. Keep its data, and do not make it a replica",
                 lack(count)
             ),
         ),
         (None, _) => (
             Outcome::Warning,
             "releases up to 0.5.0 do not record whether --skip-others has left keys out. Only --pause keeps such \
-             keys at the source"
+             keys at the source. If clients have changed one since the copy, Moon may have a part of its value"
                 .to_owned(),
         ),
     }

@@ -148,6 +148,12 @@ impl Store<'_> {
                     "Remove its keys with FLUSHALL, or import once with --force, without --follow";
                 Err(Fault::Final(format!("{}. {ADVICE}", message.trim_start_matches("ERR "))))
             }
+            Err(ClerkError::Invalid { message }) if message.contains("` fails: OOM ") => {
+                let problem = message.trim_start_matches("ERR ").trim_end_matches('.');
+                Err(Fault::Final(format!(
+                    "{problem}. Raise the limit of the cluster with CONFIG SET maxmemory"
+                )))
+            }
             Err(ClerkError::Invalid { message }) => {
                 Err(Fault::Final(message.trim_start_matches("ERR ").to_owned()))
             }

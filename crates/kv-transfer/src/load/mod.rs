@@ -8,6 +8,7 @@
 
 mod preflight;
 mod report;
+mod shared;
 mod writer;
 
 use std::path::PathBuf;
@@ -26,6 +27,7 @@ pub(crate) use preflight::{Preflight, Size};
 pub use report::Loaded;
 pub(crate) use report::Skip;
 pub use report::counted;
+pub(crate) use shared::write_shared;
 
 use preflight::{has_expired, objection};
 use report::Tally;
@@ -90,7 +92,7 @@ pub(crate) struct Loader<'a> {
     pub(crate) copy: Option<u64>,
     items: Vec<Item>,
     /// The `SET`s of keys that clients do not see.
-    hidden: Vec<Program>,
+    hidden: Vec<Call>,
     /// Of both.
     bytes: usize,
     tally: Tally,
@@ -145,7 +147,7 @@ impl Loader<'_> {
         if !self.policy.is_dry {
             self.bytes += key.len() + value.len();
             let words = vec!["SET".into(), key, value];
-            self.hidden.push(Program::Single(Call { database: RESERVED_DATABASE, words }));
+            self.hidden.push(Call { database: RESERVED_DATABASE, words });
         }
         self.send_if_full()
     }
@@ -157,6 +159,11 @@ impl Loader<'_> {
     pub(crate) fn finish(mut self) -> Result<Loaded, String> {
         self.send()?;
         self.tally.finish()
+    }
+
+    /// The largest command that the cluster takes.
+    pub(crate) fn command_bytes(&self) -> usize {
+        self.capacity.command_bytes
     }
 
     fn send_if_full(&mut self) -> Result<(), String> {
@@ -171,8 +178,13 @@ impl Loader<'_> {
         if self.policy.is_dry {
             return self.predict(&items);
         }
+        let clerk = self.clerk;
+        let singly = |calls: Vec<Call>| {
+            let programs = Vec::from_iter(calls.into_iter().map(Program::Single));
+            clerk.repeat_until_done(&programs).map_err(|error| error.to_string())
+        };
         self.write(&items)
-            .and_then(|()| self.clerk.repeat_until_done(&hidden).map_err(|error| error.to_string()))
+            .and_then(|()| write_shared(clerk, self.command_bytes(), None, &hidden, singly))
             .map_err(|problem| self.partly(&problem))
     }
 

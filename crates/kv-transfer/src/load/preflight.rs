@@ -1,12 +1,16 @@
 //! `Preflight`: the first pass over a source. It refuses a load before its first write.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use kv_client::{Clerk, ClerkError};
 use kv_process::runtime::date::unix_time;
 use kv_protocol::command::backend::Capacity;
+use kv_protocol::command::position::hash;
 use kv_protocol::command::program::{Call, DATABASES};
 use kv_protocol::command::{DatabaseCounts, Limits, Program};
 use kv_protocol::slots::slot;
+use kv_protocol::source::MAX_SKIPPED;
 use kv_protocol::wire::shards::Listed;
 use kv_store::keyspace::footprint::Footprint;
 use kv_store::keyspace::is_hidden;
@@ -15,7 +19,7 @@ use kv_values::value::record::RECORD_BYTES;
 
 use super::report::{Loaded, Tally, counted};
 use super::writer::Writer;
-use super::{Expiry, Loader, Policy};
+use super::{Expiry, Loader, Policy, write_shared};
 
 /// What `SET key value PXAT deadline` weighs at most beside its key and its value, see
 /// [`Call::payload_bytes`].
@@ -64,7 +68,9 @@ pub(crate) struct Preflight {
     keeps_present_keys: bool,
     /// In place of that, in a cluster with shards: those of each shard.
     shards: Vec<(Listed, DatabaseCounts)>,
-    libraries: Vec<Bytes>,
+    libraries: BTreeSet<Bytes>,
+    /// See [`Link::skipped`](kv_protocol::source::Link::skipped). It ends one key after its limit.
+    oversized: BTreeSet<(u8, u64)>,
     /// Why the source is known to lack keys.
     lacks: Vec<String>,
     has_live_keys: bool,
@@ -90,7 +96,8 @@ impl Preflight {
             shards: shards.into_iter().map(|shard| (shard, DatabaseCounts::default())).collect(),
             capacity,
             counts: DatabaseCounts::default(),
-            libraries: Vec::new(),
+            libraries: BTreeSet::new(),
+            oversized: BTreeSet::new(),
             lacks: Vec::new(),
             has_live_keys: false,
             loaded: Loaded::default(),
@@ -113,7 +120,12 @@ impl Preflight {
         match (objection(&self.capacity, database, key, value), value) {
             // The second pass counts these.
             (_, Ok(_)) if has_expired(&self.capacity, expiry) => {}
-            (Some(reason), _) => *self.loaded.left_out.entry(reason).or_default() += 1,
+            (Some(reason), _) => {
+                *self.loaded.left_out.entry(reason).or_default() += 1;
+                if value.is_ok() && database < DATABASES.into() && self.oversized.len() <= MAX_SKIPPED {
+                    self.oversized.insert((database as u8, hash(key)));
+                }
+            }
             (None, _) => {
                 let slot = slot(key);
                 let owner = self.shards.iter_mut().find(|(shard, _)| shard.slots.contains(slot));
@@ -151,6 +163,11 @@ impl Preflight {
         self.loaded.left_out.values().sum()
     }
 
+    /// Returns the keys since the last call that the cluster refuses only for its limits.
+    pub(crate) fn take_oversized(&mut self) -> BTreeSet<(u8, u64)> {
+        std::mem::take(&mut self.oversized)
+    }
+
     /// The least memory that the keys so far take in the fullest shard.
     pub(crate) fn least_memory_bytes(&self) -> u64 {
         self.shards.iter().map(|(_, counts)| counts.record_bytes).fold(self.counts.record_bytes, u64::max)
@@ -158,13 +175,11 @@ impl Preflight {
 
     /// Keeps the code of a library of functions. Each master of a Redis Cluster has a copy.
     pub(crate) fn library(&mut self, code: Bytes) {
-        if !self.libraries.contains(&code) {
-            self.libraries.push(code);
-        }
+        self.libraries.insert(code);
     }
 
     /// Leaves the libraries to the caller.
-    pub(crate) fn take_libraries(&mut self) -> Vec<Bytes> {
+    pub(crate) fn take_libraries(&mut self) -> BTreeSet<Bytes> {
         std::mem::take(&mut self.libraries)
     }
 
@@ -209,9 +224,13 @@ impl Preflight {
         }
         check_memory("", &counts, present(used_memory), capacity.memory_bytes)?;
         let mut tally = Tally::new(loaded, policy.flags.left_out.as_deref())?;
-        for code in libraries.into_iter().filter(|_| !policy.is_dry) {
-            load_library(clerk, code, policy.flags.keep_existing, &mut tally.loaded)?;
-        }
+        let replace = (!policy.flags.keep_existing).then_some("REPLACE");
+        let command = ["FUNCTION", "LOAD"].into_iter().chain(replace).map(Bytes::from);
+        let load = |code| Call { database: 0, words: command.clone().chain([code]).collect() };
+        let loads = Vec::from_iter(libraries.into_iter().filter(|_| !policy.is_dry).map(load));
+        write_shared(clerk, capacity.command_bytes, None, &loads, |loads| {
+            loads.into_iter().try_for_each(|load| load_library(clerk, load, &mut tally.loaded))
+        })?;
         let writer = Writer::new(clerk, capacity, !shards.is_empty(), &policy);
         Ok(Loader {
             clerk,
@@ -227,13 +246,12 @@ impl Preflight {
     }
 }
 
-/// Loads a library of functions. It replaces one of the same name, unless it `keeps_existing`.
-fn load_library(clerk: &Clerk, code: Bytes, keeps_existing: bool, loaded: &mut Loaded) -> Result<(), String> {
+/// Executes a `FUNCTION LOAD`. Without `REPLACE`, a library of the same name stays.
+fn load_library(clerk: &Clerk, load: Call, loaded: &mut Loaded) -> Result<(), String> {
+    let code = load.words.last().expect("the command ends with the code");
     let first_line = code.split(|byte| *byte == b'\n').next().unwrap_or_default().escape_ascii().to_string();
     let library = format!("the library \"{first_line:.80}\"");
-    let command = ["FUNCTION", "LOAD"].into_iter().chain((!keeps_existing).then_some("REPLACE"));
-    let words = command.map(Bytes::from).chain([code]).collect();
-    match clerk.repeat_until_done(&[Program::Single(Call { database: 0, words })]) {
+    match clerk.repeat_until_done(&[Program::Single(load)]) {
         Err(ClerkError::Invalid { message })
             if message.starts_with("ERR Library ") && message.ends_with(" already exists") =>
         {

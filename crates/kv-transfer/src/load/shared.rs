@@ -1,0 +1,41 @@
+//! Writes of what all shards share: functions and scripts. After each such program, a node compares
+//! all shared keys of its shards, so many writes travel as one transaction.
+
+use kv_client::Clerk;
+use kv_protocol::command::{Call, Program, Reply};
+
+/// Most commands of a transaction, and most bytes of one that has several.
+const CALLS: usize = 1024;
+const BYTES: usize = 256 << 10;
+
+/// Executes commands that may be repeated. Each transaction begins with `first`, and fits into the
+/// cluster's `command_bytes`. `singly` gets the commands of a transaction that have not succeeded,
+/// to execute them with its own patience and its own errors.
+///
+/// # Errors
+/// The first error of `singly`.
+pub(crate) fn write_shared(
+    clerk: &Clerk,
+    command_bytes: usize,
+    first: Option<&Call>,
+    mut calls: &[Call],
+    mut singly: impl FnMut(Vec<Call>) -> Result<(), String>,
+) -> Result<(), String> {
+    while !calls.is_empty() {
+        let mut bytes = first.map_or(0, Call::payload_bytes);
+        let fitting = calls.iter().take(CALLS).take_while(|call| {
+            bytes += call.payload_bytes();
+            bytes <= BYTES.min(command_bytes)
+        });
+        let (part, rest) = calls.split_at(fitting.count().max(1));
+        calls = rest;
+        let all = first.into_iter().chain(part).cloned().collect();
+        let transaction = [Program::Transaction { watched: Vec::new(), calls: all }];
+        let replies = (part.len() > 1).then(|| clerk.replies(&transaction).ok()?.pop()).flatten();
+        let replies = if let Some(Reply::Array(replies)) = replies { replies } else { Vec::new() };
+        let mut replies = replies.iter().skip(usize::from(first.is_some()));
+        let failed = part.iter().filter(|_| matches!(replies.next(), None | Some(Reply::Error(_))));
+        singly(failed.cloned().collect())?;
+    }
+    Ok(())
+}
