@@ -12,18 +12,20 @@ Only the tests with all WORDs in their names run. run.py runs those in QUICK, to
 """
 
 import contextlib
+import itertools
 import os
 import signal
 import socket
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from data import Load
-from servers import HOST, PORTS, Client, Machine, Moon, Redis, kill, passes, wait
+from servers import HOST, PORTS, Client, Machine, Moon, Redis, kill, passes, stop, wait
 
 LIBRARY = "#!lua name=%s\nredis.register_function('%s', function() return 7 end)"
 
@@ -68,6 +70,12 @@ def held(client: Client, databases: int = 2) -> dict[tuple[int, str], Any]:
         for key in set(keys) - set(short):
             found[database, key] = client("LRANGE", key, 0, -1) if client("TYPE", key) == "list" else client("GET", key)
     return found
+
+
+def counted_bytes(moon: Client) -> int:
+    """What Moon compares with its maxmemory."""
+    fields = dict(line.split(":", 1) for line in moon("INFO", "memory").splitlines() if ":" in line)
+    return int(fields["used_memory"]) - int(fields["mem_not_counted_for_evict"])
 
 
 def leave_free(source: Client, free: int, policy: str = "allkeys-lru") -> None:
@@ -161,6 +169,11 @@ def changes(machine: Machine, program: str) -> None:
     ]:
         status, said = import_with(moon, redis.port, event, *flags)
         assert status == expected and text in said, f"{status}: {said}"
+    # PFCOUNT stores its result in the key.
+    for path, more, expected in [("", [], 0), ("/0", ["SELECT 1", "SET other 1", "SELECT 0"], 0), ("", ["INCR short:1"], 4)]:
+        send(source, [["DEL", "visitors"], ["PFADD", "visitors", "a"]])
+        status, said = import_with(moon, redis.port, does("PFCOUNT visitors", *more), path=path)
+        assert status == expected, f"{status}: {said}"
     status, said = import_with(moon, redis.port, does("CONFIG SET maxmemory-policy allkeys-lru maxmemory 1", "CONFIG SET maxmemory 0"))
     assert status != 0 and "has evicted" in said, said
     source("ACL", "SETUSER", "blind", "on", ">blind", "~*", "+@all", "-info")
@@ -205,6 +218,18 @@ def expiry(machine: Machine, program: str) -> None:
     assert status == 0, said
 
 
+def counted_visitors(machine: Machine, program: str) -> None:
+    """A PFCOUNT of keys that are copied already is no change of a replica."""
+    master, moon = Redis(machine, program), Moon(machine)
+    source, replica = master.client(), Redis(machine, program, "--replicaof", HOST, master.port)
+    reader, names = replica.client(), [f"visitors:{number}" for number in range(100)]
+    wait("the replica has its copy", lambda: reader.info("master_link_status") == "up")
+    send(source, [*(["PFADD", name, "a"] for name in names), ["SELECT", 1], ["SET", "last", 1], ["WAIT", 1, 0], ["SELECT", 0]])
+    counts = [*(["PFCOUNT", name] for name in names), ["WAIT", 1, 0]]
+    status, said = import_with(moon, replica.port, lambda: send(source, counts), word=b"PTTL\r\n$4\r\nlast")
+    assert status == 0 and moon.client()("GET", names[0]) != reader("GET", names[0]), said
+
+
 def clusters(machine: Machine, program: str) -> None:
     """A write to any master of a Redis Cluster fails an import. All databases of all shards of Moon are read."""
     masters, moon = [Redis(machine, program, "--cluster-enabled", "yes") for _ in range(2)], Moon(machine)
@@ -237,6 +262,55 @@ def only_copy(machine: Machine, program: str) -> None:
     assert source.info("role") == "master" and source("INCR", "short") == 2
     expect(moon, 0, "only the source has 1 key", "import", "--take-over", redis.url, "--pause")
     assert held(moon.client()) == {(0, "short"): "2"} and source("STRLEN", "long") == 2000
+
+
+def skipped_keys(machine: Machine, program: str) -> None:
+    """A later write gives Moon no part of a key that was left out, and no value that depends on one."""
+    redis, moon = Redis(machine, program), Moon(machine, settings="max_value_bytes=1KiB\n")
+    source, client = redis.client(), moon.client()
+
+    def copy() -> None:
+        send(source, [["FLUSHALL"], ["SET", "text", noise(2000)], ["RPUSH", "jobs", noise(2000), "a"], ["SET", "short", 1]])
+        kill(moon.follow(redis.url, "--skip-others", "--force"))
+
+    for line in ("LMOVE jobs done RIGHT LEFT", "COPY text short REPLACE", "MOVE text 1", "SWAPDB 0 1"):
+        copy()
+        source(*line.split())
+        expect(moon, 1, "a key that --skip-others has left out", "import", "--take-over", redis.url, "--pause")
+        assert held(client) == {(0, "short"): "1"}
+    copy()
+    lines = ["APPEND text more", "RPUSH jobs b", "DEL jobs", "RPUSH jobs c", "SELECT 1", "APPEND text own", "SELECT 0"]
+    send(source, [line.split() for line in lines])
+    expect(moon, 1, "with --pause", "import", "--take-over", redis.url)
+    expect(moon, 0, "that --skip-others has left out", "import", "--take-over", redis.url, "--pause")
+    assert held(client) == {(0, "short"): "1", (0, "jobs"): ["c"], (1, "text"): "own"} and source("STRLEN", "text") == 2004
+    source("CLIENT", "UNPAUSE")
+    client("FLUSHALL")
+    send(source, [["SET", f"long:{number}", "x" * 1025] for number in range(4096)])
+    expect(moon, 1, "Raise max_value_bytes", "import", "--follow", "--skip-others", redis.url)
+    assert client("INCR", "short") == 1
+
+
+def other_files(machine: Machine, program: str) -> None:
+    """Only an RDB file that may be the server's own keeps an import from taking its append-only files."""
+    redis, other, moon = Redis(machine, program, "--appendonly", "yes"), Redis(machine, program), Moon(machine)
+    send(redis.client(), [["SET", "short", 1], ["SAVE"]])
+    stop(redis.process)
+
+    def add(name: str, key: str) -> None:
+        send(other.client(), [["SET", key, 2], ["SAVE"]])
+        later = time.time() + 60
+        os.utime((other.directory / "dump.rdb").replace(redis.directory / name), (later, later))
+
+    add("cache.rdb", "unrelated")
+    add("temp-4711.rdb", "short")
+    expect(moon, 0, "cache.rdb shares no key", "import", redis.directory)
+    assert held(moon.client()) == {(0, "short"): "1"}
+    add("renamed.rdb", "short")
+    expect(moon, 1, "have different keys", "import", "--force", redis.directory)
+    for name in ("renamed.rdb", "dump.rdb"):
+        (redis.directory / name).unlink()
+    expect(moon, 1, "have different keys", "import", "--force", redis.directory)
 
 
 def torn_backup(machine: Machine, program: str) -> None:
@@ -341,6 +415,82 @@ def way_there_and_back(machine: Machine, program: str) -> None:
     assert held(client) == held(source)
 
 
+def full_target(machine: Machine, program: str) -> None:
+    """A load that does not fit into Moon fails, and evicts no key of the cluster unless it is asked to."""
+    redis, moon, backup = Redis(machine, program), Moon(machine), machine.directory / "all.backup"
+    source, client = redis.client(), moon.client()
+    send(source, [*(["SET", f"short:{number}", noise(1000)] for number in range(2000)), ["SAVE"]])
+    keys = held(source)
+    expect(moon, 0, "2000", "import", redis.url)
+    expect(moon, 0, "", "backup", backup)
+    needed = counted_bytes(client)
+    loads = [["restore", backup], ["import", redis.url], ["import", redis.directory / "dump.rdb"]]
+
+    def empty(limit: int) -> None:
+        send(client, [["FLUSHALL"], ["CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", limit]])
+
+    for words in loads:
+        for limit, status in [(needed // 2, 1), (needed - 3000, 1), (needed * 21 // 20, 0)]:
+            empty(limit)
+            expect(moon, status, "max" if status else "2000", *words)
+        assert held(client) == keys
+        for flag in ("--force", "--keep-existing"):
+            empty(needed * 21 // 20)
+            send(client, [["SET", f"short:own:{number}", noise(1000)] for number in range(1000)])
+            expect(moon, 1, "CONFIG SET maxmemory", *words, flag)
+            assert len(client("KEYS", "short:own:*")) == 1000
+    assert client.info("evicted_keys") == "0"
+
+    empty(needed // 2)
+    expect(moon, 1, "max_memory", "import", "--follow", redis.url)
+    empty(needed * 21 // 20)
+    moon.follow(redis.url)
+    send(source, [["SET", f"short:more:{number}", noise(1000)] for number in range(1000)])
+    expect(moon, 1, "CONFIG SET maxmemory", "import", "--take-over", redis.url)
+    assert source.info("role") == "master"
+    client("CONFIG", "SET", "maxmemory", 2 * needed)
+    expect(moon, 0, "has taken over", "import", "--take-over", redis.url)
+    assert held(client) == held(source) and client.info("evicted_keys") == "0"
+
+
+def full_source(machine: Machine, program: str) -> None:
+    """A nearly full Moon with a writer is backed up, exported and failed back, and evicts nothing."""
+    redis, moon = Redis(machine, program), Moon(machine)
+    source, client, writer = redis.client(), moon.client(), moon.client()
+    send(source, [["SET", f"page:{number}", noise(100_000)] for number in range(200)])
+    moon.follow(redis.url)
+    expect(moon, 0, "has taken over", "import", "--take-over", redis.url)
+    client("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", counted_bytes(client) + 150_000)
+    steps = itertools.count()
+    with Load(lambda: writer.pipeline([["SET", f"page:{next(steps) % 200}", noise(100_000)]])):
+        expect(moon, 0, "200", "backup", machine.directory / "all.backup")
+        expect(moon, 0, "200", "export", machine.directory / "all.rdb")
+        expect(moon, 0, "is the master", "export", "--fail-back", redis.url)
+    assert client.info("evicted_keys") == "0" and len(held(source)) == 200 and held(client) == held(source)
+    assert Redis(machine, program, "--dir", machine.directory, "--dbfilename", "all.rdb").client()("DBSIZE") == 200
+
+
+def shared_way_back(machine: Machine, program: str) -> None:
+    """Moon keeps its data in the directory of the server that it follows, and each restarts with all keys after a failback."""
+    redis = Redis(machine, program, "--dir", machine.directory, "--appendonly", "yes", "--repl-diskless-sync", "no", has_file=True)
+    moon, dump = Moon(machine), machine.directory / "dump.rdb"
+    source, client = redis.client(), moon.client()
+    send(source, [["SET", f"short:{number}", number] for number in range(2000)])
+    for writer, words in [(redis.client(), ["import", "--take-over"]), (moon.client(), ["export", "--fail-back"])]:
+        if words[0] == "import":
+            moon.follow(redis.url)
+        with Load(lambda: writer.pipeline([["INCR", "short:counter"]]), further=200):  # noqa: B023
+            expect(moon, 0, "", *words, redis.url)
+    keys, saved = held(source), dump.read_bytes()
+    assert len(keys) == 2001 and held(client) == keys
+    stop(moon.nodes[0])
+    stop(redis.process)
+    assert dump.read_bytes() == saved
+    redis.start()
+    moon.restart(0)
+    assert redis.client().info("role") == "master" and held(redis.client()) == keys and held(moon.client()) == keys
+
+
 def many_keys(machine: Machine, program: str) -> None:
     """A restore beside keys, and one of scripts, need more than one request."""
     moon, file = Moon(machine), machine.directory / "all.backup"
@@ -390,8 +540,7 @@ def tenfold(machine: Machine, program: str) -> None:
 
     moon = Moon(machine)
     send(source, [command for number in range(16, 160) for command in (["SELECT", number], ["FLUSHDB"])])
-    # Each library is a commit of its own.
-    moon.follow(redis.url, seconds=600)
+    moon.follow(redis.url)
     expect(moon, 0, "has taken over", "import", "--take-over", redis.url)
     has_all(moon.client())
     expect(moon, 0, "is the master", "export", "--fail-back", redis.url)
@@ -408,7 +557,8 @@ def main(kvserver: str, *words: str) -> bool:
     from harness import programs
 
     servers = {"redis-8.8": programs.redis8(), "valkey-9.1": programs.valkey("valkey-server")}
-    tests = (nearly_full, changes, expiry, clusters, only_copy, shared_directory, way_there_and_back, tenfold)
+    tests = [nearly_full, changes, expiry, counted_visitors, clusters, only_copy, skipped_keys, other_files, shared_directory]
+    tests += [way_there_and_back, full_target, full_source, shared_way_back, tenfold]
     cases = [(test, server) for test in tests for server in servers]
     cases += [(test, "redis-8.8") for test in (torn_backup, torn_backup_of_shards, many_keys)]
     named = {f"{test.__name__} {server}": (test, str(servers[server])) for test, server in cases}

@@ -186,11 +186,11 @@ class Moon:
         assert bool(done.returncode) == fails, f"kvctl {words}: {done.returncode}\n{done.stdout}{done.stderr}"
         return done.stdout + done.stderr if fails else done.stdout
 
-    def follow(self, *words: object, seconds: int = TIMEOUT) -> "subprocess.Popen[bytes]":
+    def follow(self, *words: object) -> "subprocess.Popen[bytes]":
         """Returns kvctl when it has caught up."""
         name = f"follow-{next(PORTS)}"
         process = self.machine.start(name, self.machine.kvserver, "ctl", "-f", self.conf, "import", "--follow", *words)
-        wait("kvctl catches up", lambda: "ready for --take-over" in self.machine.log(name) or process.poll() is not None, seconds)
+        wait("kvctl catches up", lambda: "ready for --take-over" in self.machine.log(name) or process.poll() is not None)
         assert process.poll() is None, self.machine.log(name)
         return process
 
