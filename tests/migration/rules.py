@@ -424,7 +424,7 @@ def full_target(machine: Machine, program: str) -> None:
     expect(moon, 0, "2000", "import", redis.url)
     expect(moon, 0, "", "backup", backup)
     needed = counted_bytes(client)
-    loads = [["restore", backup], ["import", redis.url], ["import", redis.directory / "dump.rdb"]]
+    loads: list[list[object]] = [["restore", backup], ["import", redis.url], ["import", redis.directory / "dump.rdb"]]
 
     def empty(limit: int) -> None:
         send(client, [["FLUSHALL"], ["CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", limit]])

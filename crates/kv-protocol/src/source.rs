@@ -79,8 +79,8 @@ pub struct Link {
     /// up to 0.5.0 has written the record.
     #[serde(default)]
     pub left_out: Option<u64>,
-    /// Those of them that exceed a limit of the store, which would execute commands on them. Each
-    /// is its database and the [hash](crate::command::position::hash) of its name.
+    /// The keys that are left out because they exceed a limit of the store. Each is its database
+    /// and the [hash](crate::command::position::hash) of its name.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub skipped: BTreeSet<(u8, u64)>,
 }

@@ -76,7 +76,10 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
             &["machine"],
         ],
     ),
-    ("kv-process", &[&["background", "durable", "logging", "runtime", "sorting"], &["metrics"], &["net"]]),
+    (
+        "kv-process",
+        &[&["arguments", "background", "durable", "logging", "runtime", "sorting"], &["metrics"], &["net"]],
+    ),
     (
         "kv-node",
         &[

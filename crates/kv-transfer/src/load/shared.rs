@@ -1,5 +1,5 @@
 //! Writes of what all shards share: functions and scripts. After each such program, a node compares
-//! all shared keys of its shards, so many writes travel as one transaction.
+//! all shared keys of its shards. One transaction of up to [`CALLS`] writes needs one comparison.
 
 use kv_client::Clerk;
 use kv_protocol::command::{Call, Program, Reply};
@@ -10,7 +10,7 @@ const BYTES: usize = 256 << 10;
 
 /// Executes commands that may be repeated. Each transaction begins with `first`, and fits into the
 /// cluster's `command_bytes`. `singly` gets the commands of a transaction that have not succeeded,
-/// to execute them with its own patience and its own errors.
+/// to execute them with its own timeouts and its own errors.
 ///
 /// # Errors
 /// The first error of `singly`.
