@@ -9,8 +9,8 @@ const CALLS: usize = 1024;
 const BYTES: usize = 256 << 10;
 
 /// Executes commands that may be repeated. Each transaction begins with `first`, and fits into the
-/// cluster's `command_bytes`. `singly` gets the commands of a transaction that have not succeeded,
-/// to execute them with its own timeouts and its own errors.
+/// cluster's `command_bytes`. A transaction that fails as a whole is halved. `singly` gets the
+/// commands that have not succeeded, to execute them with its own timeouts and its own errors.
 ///
 /// # Errors
 /// The first error of `singly`.
@@ -21,18 +21,28 @@ pub(crate) fn write_shared(
     mut calls: &[Call],
     mut singly: impl FnMut(Vec<Call>) -> Result<(), String>,
 ) -> Result<(), String> {
+    let mut most = CALLS;
     while !calls.is_empty() {
         let mut bytes = first.map_or(0, Call::payload_bytes);
-        let fitting = calls.iter().take(CALLS).take_while(|call| {
+        let fitting = calls.iter().take(most).take_while(|call| {
             bytes += call.payload_bytes();
             bytes <= BYTES.min(command_bytes)
         });
         let (part, rest) = calls.split_at(fitting.count().max(1));
-        calls = rest;
         let all = first.into_iter().chain(part).cloned().collect();
         let transaction = [Program::Transaction { watched: Vec::new(), calls: all }];
         let replies = (part.len() > 1).then(|| clerk.replies(&transaction).ok()?.pop()).flatten();
-        let replies = if let Some(Reply::Array(replies)) = replies { replies } else { Vec::new() };
+        let replies = match replies {
+            Some(Reply::Array(replies)) => replies,
+            _ if part.len() == 1 => Vec::new(),
+            // It may have taken too long.
+            _ => {
+                most = part.len() / 2;
+                continue;
+            }
+        };
+        most = CALLS.min(2 * most);
+        calls = rest;
         let mut replies = replies.iter().skip(usize::from(first.is_some()));
         let failed = part.iter().filter(|_| matches!(replies.next(), None | Some(Reply::Error(_))));
         singly(failed.cloned().collect())?;
