@@ -50,12 +50,6 @@ fn longest_pause(machine: &Arc<Machine>, time: Duration) -> Duration {
     longest
 }
 
-/// A write of 640 kB.
-fn large_write() -> String {
-    let value = String::from_iter((0..40_000).map(|_| format!("{:016x}", fiber_runtime::random())));
-    format!("SET large {value}")
-}
-
 #[test]
 fn a_leader_behind_a_wrong_mtu_gives_way_and_returns_only_after_the_repair() {
     for direction in DIRECTIONS {
@@ -120,26 +114,15 @@ fn a_value_that_takes_half_a_minute_on_a_narrow_link_causes_no_election() {
     with_preferred_leader(|cluster, leader, other| {
         let before = term(cluster);
         defects::narrow(cluster, leader, Direction::Both, 20_000);
+        let value = String::from_iter((0..40_000).map(|_| format!("{:016x}", fiber_runtime::random())));
         let (began, last) = (time::now(), leader.status().unwrap().last_log_index);
         let mut client = leader.connect();
-        client.send(&large_write());
+        client.send(&format!("SET large {value}"));
         within(60 * SECOND, || {
             (other.status().unwrap().applied_index > last).then_some(()).ok_or("it travels".to_owned())
         });
         assert!(time::now() - began > 30 * SECOND);
         assert!(longest_pause(other, BOUND) < BOUND);
-        assert_eq!(term(cluster), before);
-    });
-}
-
-#[test]
-fn large_values_that_all_followers_forward_through_narrow_links_cause_no_election() {
-    with_preferred_leader(|cluster, leader, _| {
-        let before = term(cluster);
-        defects::narrow(cluster, leader, Direction::In, 20_000);
-        let mut clients = Vec::from_iter(cluster.followers(0).iter().map(|follower| follower.connect()));
-        clients.iter_mut().for_each(|client| client.send(&large_write()));
-        assert!(longest_pause(leader, 60 * SECOND) < SECOND);
         assert_eq!(term(cluster), before);
     });
 }

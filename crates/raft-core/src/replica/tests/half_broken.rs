@@ -95,6 +95,24 @@ fn a_link_that_passes_a_trial_and_not_the_entry_fails_too() {
 }
 
 #[test]
+fn a_leader_waits_for_its_echoes_as_long_as_bytes_of_the_voters_arrive() {
+    simulate(11, plain, |cluster| {
+        prefer(&cluster, 0);
+        let before = term(&cluster);
+        limit(&cluster, 1400, |_, to| to == 0);
+        for reports in 0..40 {
+            cluster.net.progress.lock(|progress| progress.insert(NodeId(0), reports));
+            time::sleep(SECOND / 2);
+        }
+        assert_eq!((cluster.leader(), term(&cluster)), (0, before));
+        let began = time::now();
+        cluster.wait("another leader", |cluster| (cluster.leader() != 0).then_some(()));
+        assert!(time::now() - began < BOUND, "{:?}", time::now() - began);
+        cluster.end();
+    });
+}
+
+#[test]
 fn a_large_trial_that_has_passed_hides_no_later_fault() {
     simulate(9, plain, |cluster| {
         prefer(&cluster, 0);

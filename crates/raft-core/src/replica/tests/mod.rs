@@ -127,6 +127,8 @@ struct Net {
     loss: Spin<u64>,
     /// For some links, by sender and receiver: the largest append that passes.
     append_limits: Spin<BTreeMap<(NodeId, NodeId), usize>>,
+    /// For some receivers: how often they have reported that bytes arrive.
+    progress: Spin<BTreeMap<NodeId, u64>>,
     chunks: Spin<u64>,
     chunks_panic: Spin<bool>,
     /// A node that never receives the request to take over.
@@ -207,6 +209,10 @@ impl Transport for End {
     fn round_trip(&self, _: NodeId) -> Option<Duration> {
         let stale = self.0.stale_round_trip.lock(|stale| *stale);
         stale.or(Some(self.0.distance.lock(|distance| *distance) * 2))
+    }
+
+    fn progress(&self, to: NodeId) -> Option<u64> {
+        self.0.progress.lock(|progress| progress.get(&to).copied())
     }
 
     fn snapshot_chunk(&self, chunk: SnapshotChunk, _: Instant) -> Result<SnapshotAck, TransportError> {
