@@ -14,7 +14,7 @@ use kv_config::Settings;
 use kv_node::auth::users::Admission;
 use kv_node::forward::reads::LocalReads;
 use kv_node::group::cross_slot::CrossSlotCounters;
-use kv_node::group::{Answer, Answers, Forwarding, MemoryLimit, RequestOptions, Sockets};
+use kv_node::group::{Answer, Answers, Census, Forwarding, MemoryLimit, RequestOptions, Sockets};
 use kv_node::peers::broadcast::Heard;
 use kv_node::shards::Port;
 use kv_node::status::RedisReplicas;
@@ -165,6 +165,11 @@ pub trait Cluster: Send + Sync {
     fn max_lag(&self) -> Duration;
 
     fn loading(&self) -> Option<Loading>;
+
+    /// See [`Group::lacks_shared_keys`](kv_node::group::Group::lacks_shared_keys).
+    fn lacks_shared_keys(&self) -> bool;
+
+    fn census(&self) -> &Census;
 
     /// Whether the process has just resumed after a freeze.
     fn was_frozen(&self) -> bool;

@@ -348,6 +348,10 @@ impl<T: Send + Sync + 'static> Listener<T> {
         self.connections.lock(|connections| connections.get(&id).is_some_and(|it| !it.has_left()))
     }
 
+    pub(crate) fn get(&self, id: u64) -> Option<Arc<Connection<T>>> {
+        self.connections.lock(|connections| connections.get(&id).cloned())
+    }
+
     /// Gives the next connection this ID, and counts on from there.
     pub(crate) fn number_from(&self, id: u64) {
         self.next_id.store(id, Ordering::Relaxed);

@@ -63,7 +63,10 @@ impl Pages {
                 Admission::Refused => return challenge(),
                 // The page itself has no figures, and shows `/verdict` meanwhile.
                 Admission::Undecided if path != "/" => {
-                    return Response::text(503, "this node does not know the users yet");
+                    return Response::text(
+                        503,
+                        "this node cannot check the login now: no leader reports the users",
+                    );
                 }
                 Admission::Undecided | Admission::Admitted => {}
             }

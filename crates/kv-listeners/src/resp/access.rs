@@ -1,8 +1,13 @@
 //! Who may use the Redis port, and what each client may do there.
 //!
 //! A connection acts for a user ([`Login`]). It follows the changes of the users as this node
-//! applies them, or learns them from the leader. A node that has not caught up with the others
-//! since its start does not know them all; then the leader is asked.
+//! applies them, or learns them from the leader.
+//!
+//! | the node | a password that it knows | another password |
+//! |---|---|---|
+//! | has caught up, and has a leader | is right | the leader decides |
+//! | had caught up, and has no leader | is right until newer users refute it | "try again" |
+//! | has not caught up since its start | the leader decides, or `LOADING` | the same |
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,7 +18,10 @@ use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::time;
 use kv_config::Password;
+use kv_node::group::RequestOptions;
+use kv_node::shards::Port;
 use kv_protocol::command::{Error, Program, Refusal};
+use kv_protocol::slots::FIRST_SHARD;
 use kv_store::acl::{Cache, DEFAULT, Denied, Directory, User, record};
 use kv_store::redis::{self, AsWords};
 
@@ -21,14 +29,15 @@ use super::config::Timeouts;
 use super::decode::Limits;
 use super::denials::Denials;
 use super::pipeline::Pipeline;
+use super::reply::error_text;
 use crate::api::NodeApi;
 
 /// What the client of another machine gets in protected mode. Redis' error begins in the same
 /// way.
 const DENIED: &str = "DENIED kvserver is running in protected mode because no password is set. Clients of other machines are refused. Set password or password_file in the configuration file, use TLS with tls_clients=all, or set protected_mode=off if all who reach this port may read and write.";
 
-/// What it gets while the node does not know whether a password is set.
-const NOT_READY: &str = "LOADING kvserver is starting: this node does not know the users yet, and no other node reports them. Try again later.";
+/// What a client gets instead of a refusal while the node does not know the users.
+pub(super) const NOT_READY: &str = "LOADING kvserver is starting: this node does not know the users yet, and no other node reports them. Try again later.";
 
 /// What clients get until a node that runs as `redis-server` has its users and its keys.
 pub(super) const LOADING: &str = "LOADING Redis is loading the dataset in memory";
@@ -48,6 +57,9 @@ pub(super) const STRANGER: Limits = Limits {
 /// How long a login waits for the users that the leader knows.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Pause between two questions for the users, for a login at a node that starts.
+const PAUSE: Duration = Duration::from_millis(20);
+
 /// Users that a reply of this node has shown before the node has applied them. They hold for all
 /// its clients from that reply on.
 #[derive(Debug, Default)]
@@ -58,13 +70,21 @@ pub(super) struct Ahead {
 }
 
 impl Ahead {
-    fn note(&self, users: &Arc<Directory>) {
+    /// Returns whether they are news.
+    fn note(&self, users: &Arc<Directory>) -> bool {
+        let is_known = |newest: &Option<(Arc<Directory>, Bytes)>| {
+            newest.as_ref().is_some_and(|(known, _)| known.is_since(users))
+        };
+        if self.newest.lock(|newest| is_known(newest)) {
+            return false;
+        }
         let record = users.record();
         self.newest.lock(|newest| {
-            if !newest.as_ref().is_some_and(|(known, _)| known.is_since(users)) {
+            if !is_known(newest) {
                 *newest = Some((Arc::clone(users), record));
             }
         });
+        true
     }
 
     /// Returns these users, or `applied` from the moment on when those are as new.
@@ -86,57 +106,73 @@ pub(super) struct Login {
     users: Arc<Directory>,
     /// The client has logged in, or did not have to when it connected.
     is_known: bool,
-    /// The node was behind when the client has logged in: newer users decide whether its password
-    /// is right.
+    /// The node had no leader when the client has logged in: newer users decide whether its
+    /// password is right.
     is_provisional: bool,
+}
+
+/// What a connection has begun, and needs its rights for as long as it lasts.
+pub(super) struct Lasting {
+    pub(super) requests: Vec<Vec<Bytes>>,
+    pub(super) is_replica: bool,
+    pub(super) is_tracking: bool,
+}
+
+/// Why a client is not logged in.
+pub(super) enum Rejection {
+    WrongPassword,
+    /// It has named no user, and `default` has no password.
+    NoPassword,
+    /// The node cannot decide now. The text is the error for the client.
+    Undecided(String),
 }
 
 impl Login {
     /// Returns the login of a new connection.
     pub(super) fn new(access: &Access) -> Login {
+        // In this order, because the node may catch up in between.
+        let is_current = access.node.knows_users();
         let users = access.users();
         let user = Arc::clone(users.default_user());
-        let is_known = user.is_open() && access.node.knows_users();
+        let is_known = is_current && user.is_open();
         Login { name: Bytes::from_static(DEFAULT), user, users, is_known, is_provisional: false }
     }
 
-    /// Returns the login of a client with a name and a password; `None` if they are wrong.
+    /// Returns the login of a client with a password, and with or without a name.
     pub(super) fn find(
         access: &Access,
         pipeline: &mut Pipeline,
-        name: &[u8],
+        name: Option<&[u8]>,
         password: &[u8],
-    ) -> Option<Login> {
-        let found = |users: Arc<Directory>| {
-            let user = Arc::clone(users.log_in(name, password)?);
-            let name = Bytes::copy_from_slice(name);
-            Some(Login { name, user, users, is_known: true, is_provisional: false })
-        };
-        let known = access.users();
-        if access.node.knows_users()
-            && let Some(login) = found(Arc::clone(&known))
-        {
-            return Some(login);
-        }
-        // The user may be new, and this node may be behind. Wrong passwords cost the leader one
-        // question at a time.
-        let ask = |deadline: Instant| {
-            let turn = access.node.knows_users().then(|| access.asking.lock_until(deadline));
-            if matches!(turn, Some(None)) {
-                return Err(Error::refused(Refusal::DeadlineExceeded));
+    ) -> Result<Login, Rejection> {
+        let judge = |users: Arc<Directory>| {
+            if name.is_none() && users.default_user().takes_any_password() {
+                return Err(Rejection::NoPassword);
             }
-            access.newest_users(deadline.min(access.login_deadline()))
+            let name = Bytes::copy_from_slice(name.unwrap_or(DEFAULT));
+            let user = Arc::clone(users.log_in(&name, password).ok_or(Rejection::WrongPassword)?);
+            Ok(Login { name, user, users, is_known: true, is_provisional: false })
         };
-        if let Ok(newest) = pipeline.deadline(&access.timeouts).and_then(ask) {
-            pipeline.renew();
-            return found(newest);
+        if access.node.knows_users()
+            && let Ok(login) = judge(access.users())
+        {
+            return Ok(login);
         }
-        let login = found(known);
-        if login.is_none() || access.node.knows_users() {
-            pipeline.fail();
-            return None;
+        // The user may be new, and this node may be behind.
+        let error = match pipeline.deadline(&access.timeouts).and_then(|it| access.users_for_login(it)) {
+            Ok(newest) => {
+                pipeline.renew();
+                return judge(newest);
+            }
+            Err(error) => error,
+        };
+        let knew_users = access.knew_users();
+        if knew_users && let Ok(login) = judge(access.users()) {
+            return Ok(Login { is_provisional: true, ..login });
         }
-        login.map(|login| Login { is_provisional: true, ..login })
+        pipeline.fail();
+        let is_starting = !knew_users && error.is_transient();
+        Err(Rejection::Undecided(if is_starting { NOT_READY.to_owned() } else { error_text(&error) }))
     }
 
     /// Whether the client still has to log in.
@@ -144,17 +180,23 @@ impl Login {
         !self.is_known && !self.user.is_open()
     }
 
-    /// Takes over what has changed about the users. False if the user is gone. `is_current` says
+    /// Whether the node cannot say yet if the client has to log in.
+    pub(super) fn is_undecided(&self, access: &Access) -> bool {
+        !self.is_known && !access.knew_users()
+    }
+
+    /// Returns the user among newer ones. `None` if it is gone, or if the password was wrong.
+    fn user_among<'a>(&self, users: &'a Directory) -> Option<&'a Arc<User>> {
+        let user = users.user(&self.name).filter(|user| user.is(&self.user))?;
+        (!self.is_provisional || user.still_admits(&self.user)).then_some(user)
+    }
+
+    /// Takes over what has changed about the users. False if that ends the login. `is_current` says
     /// that these are the users of the cluster, and not those of a node that is behind.
     pub(super) fn follow(&mut self, users: &Arc<Directory>, is_current: bool) -> bool {
         if !Arc::ptr_eq(users, &self.users) && users.is_since(&self.users) {
-            match users.user(&self.name).filter(|user| user.is(&self.user)) {
-                Some(user) => {
-                    self.is_known &= !self.is_provisional || user.still_admits(&self.user);
-                    self.user = Arc::clone(user);
-                }
-                None => return false,
-            }
+            let Some(user) = self.user_among(users) else { return false };
+            self.user = Arc::clone(user);
             self.users = Arc::clone(users);
         }
         self.is_provisional &= !is_current;
@@ -162,20 +204,37 @@ impl Login {
         true
     }
 
-    /// Whether the user is not among newer ones any more.
-    pub(super) fn is_gone(&self, users: &Directory) -> bool {
-        users.is_since(&self.users) && users.user(&self.name).is_none_or(|user| !user.is(&self.user))
+    /// Whether newer users end the login, or the right to a `lasting` state of its connection.
+    pub(super) fn is_revoked(&self, users: &Directory, lasting: impl FnOnce() -> Lasting) -> bool {
+        if !users.is_since(&self.users) {
+            return false;
+        }
+        let Some(user) = self.user_among(users) else { return true };
+        let is_logged_in = self.is_known || user.is_open();
+        if is_logged_in && user.is_free() {
+            return false;
+        }
+        let Lasting { requests, is_replica, is_tracking } = lasting();
+        let is_denied = |request: &Vec<Bytes>| !is_logged_in || user.check(&&request[..]).is_err();
+        requests.iter().any(is_denied)
+            || (is_replica && !user.may_back_up())
+            || (is_tracking && !user.still_reads(&self.user))
     }
 
-    /// Whether newer users end the right to see what others do: the user is gone or has lost it, or
-    /// the password was wrong.
-    pub(super) fn has_lost(&self, users: &Directory, request: &[Bytes]) -> bool {
-        let keeps = |user: &Arc<User>| {
-            user.is(&self.user)
-                && (!self.is_provisional || user.still_admits(&self.user))
-                && user.check(&request).is_ok()
-        };
-        users.is_since(&self.users) && !users.user(&self.name).is_some_and(keeps)
+    /// Whether the client is logged in, but could not log in among the users of another store.
+    pub(super) fn is_foreign_to(&self, users: &Directory) -> bool {
+        let admits = users.user(&self.name).is_some_and(|user| user.still_admits(&self.user));
+        self.is_known && !(admits && users.is_since(&self.users))
+    }
+
+    /// Returns the user as `users` have it, unless the login knows newer ones.
+    pub(super) fn user<'a>(&'a self, users: &'a Directory) -> &'a Arc<User> {
+        users.user(&self.name).filter(|_| users.is_since(&self.users)).unwrap_or(&self.user)
+    }
+
+    /// Whether the rights are those of an `earlier` login.
+    pub(super) fn has_rights_of(&self, earlier: &Login) -> bool {
+        Arc::ptr_eq(&self.user, &earlier.user)
     }
 
     /// Checks a request, see [`User::check`].
@@ -196,7 +255,7 @@ impl Login {
     /// everything.
     #[inline(always)]
     pub(super) fn limit(&self, program: Program) -> Program {
-        if self.is_free() || !redis::runs_scripts(&program) {
+        if self.is_free() || !redis::runs_scripts(&program) || matches!(program, Program::Limited { .. }) {
             return program;
         }
         Program::Limited { user: self.name.clone(), program: Box::new(program) }
@@ -210,13 +269,15 @@ pub(super) struct Access {
     /// The password of the user `default`, until `ACL SETUSER` gives it others.
     password: Spin<Password>,
     /// Whether clients of other machines are refused as long as they need no password.
-    is_protected: bool,
+    is_protected: AtomicBool,
     users: Cache,
     ahead: Ahead,
     /// Rises after a change of `password` or `ahead`.
     changes: AtomicU64,
     /// This node has known all users since its start.
     knew_users: AtomicBool,
+    /// It has known them as a node of a store without shards.
+    was_alone: AtomicBool,
     /// Held while the leader is asked whether it knows a password that is wrong here.
     asking: Mutex<()>,
     /// What clients were not allowed to do.
@@ -229,18 +290,20 @@ impl Access {
             node: Arc::clone(node),
             timeouts: Arc::clone(timeouts),
             password: Spin::default(),
-            is_protected: false,
+            is_protected: AtomicBool::default(),
             users: Cache::default(),
             ahead: Ahead::default(),
             changes: AtomicU64::default(),
             knew_users: AtomicBool::default(),
+            was_alone: AtomicBool::default(),
             asking: Mutex::default(),
             denials: Denials::default(),
         }
     }
 
-    pub(super) fn protect(&mut self, is_protected: bool) {
-        self.is_protected = is_protected;
+    /// Called before clients connect.
+    pub(super) fn protect(&self, is_protected: bool) {
+        self.is_protected.store(is_protected, Ordering::Relaxed);
     }
 
     pub(super) fn set_password(&self, password: Password) {
@@ -258,15 +321,16 @@ impl Access {
     /// # Errors
     /// What the client gets if it may not.
     pub(super) fn admit(&self, ip: IpAddr) -> Result<(), &'static str> {
-        if welcomes(self.is_protected, ip, &self.users()) {
+        let is_protected = self.is_protected.load(Ordering::Relaxed);
+        let is_current = self.node.knows_users();
+        if welcomes(is_protected, ip, &self.users()) {
             return Ok(());
-        }
-        if self.node.knows_users() {
+        } else if is_current {
             return Err(DENIED);
         }
         // `default` may have got a password that this node does not know yet.
-        match self.newest_users(self.login_deadline()) {
-            Ok(users) if welcomes(self.is_protected, ip, &users) => Ok(()),
+        match self.users_for_login(time::now() + self.timeouts.request()) {
+            Ok(users) if welcomes(is_protected, ip, &users) => Ok(()),
             Ok(_) => Err(DENIED),
             Err(_) => Err(NOT_READY),
         }
@@ -275,18 +339,34 @@ impl Access {
     /// Whether this node has known all users at some time since its start. When it is cut off
     /// later, it goes on with these for what it answers itself.
     pub(super) fn knew_users(&self) -> bool {
+        // Relaxed: the store has its own synchronization.
         if !self.knew_users.load(Ordering::Relaxed) && self.node.knows_users() {
+            self.was_alone.store(self.node.routes().is_none(), Ordering::Relaxed);
             self.knew_users.store(true, Ordering::Relaxed);
         }
-        self.knew_users.load(Ordering::Relaxed)
+        self.knew_users.load(Ordering::Relaxed) && !self.is_new_shard()
     }
 
-    /// The users as this node knows them.
+    /// Whether the node's store has become a shard, and lacks the users of its cluster.
+    fn is_new_shard(&self) -> bool {
+        self.node.cluster().is_some_and(|it| it.lacks_shared_keys())
+    }
+
+    /// Whether the users of another store have replaced those with which clients have logged in. It
+    /// stays true until [`Access::forget_join`].
+    pub(super) fn has_joined(&self) -> bool {
+        self.was_alone.load(Ordering::Relaxed)
+            && self.node.routes().is_some_and(|it| it.own.shard != FIRST_SHARD && it.own.copied > 0)
+    }
+
+    pub(super) fn forget_join(&self) {
+        self.was_alone.store(false, Ordering::Relaxed);
+    }
+
+    /// The newest users that this node knows of.
     pub(super) fn users(&self) -> Arc<Directory> {
         let conf = self.conf_password();
-        let applied = self.users.directory(self.node.users(), &conf);
-        // A node that has not caught up asks the leader for each batch.
-        if self.node.knows_users() { self.ahead.or(applied, &conf) } else { applied }
+        self.ahead.or(self.users.directory(self.node.users(), &conf), &conf)
     }
 
     /// A number that rises when [`Self::users`] changes, and takes no lock. `None` if there is
@@ -302,18 +382,43 @@ impl Access {
         self.password.lock(|password| password.clone())
     }
 
-    /// The users as the leader knows them.
+    /// The users that decide a login. A node that starts waits for them until `deadline`, because
+    /// few libraries retry a login.
+    pub(super) fn users_for_login(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
+        while !self.knew_users() {
+            let again = |error: &Error| {
+                let is_stopping = matches!(error, Error::NotExecuted { reason: Refusal::Stopping, .. });
+                error.is_transient() && !is_stopping && time::now() + PAUSE < deadline
+            };
+            match self.newest_users(deadline) {
+                Err(error) if again(&error) => time::sleep(PAUSE),
+                result => return result,
+            }
+        }
+        // Wrong passwords cost the leader one question at a time.
+        let turn = self.node.knows_users().then(|| self.asking.lock_until(deadline));
+        if matches!(turn, Some(None)) {
+            return Err(Error::refused(Refusal::DeadlineExceeded));
+        }
+        self.newest_users(deadline.min(self.login_deadline()))
+    }
+
+    /// The users as the leader knows them. It is asked also with `forward=off`.
     pub(super) fn newest_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
-        if !self.node.takes_programs() {
-            // There are no users yet.
+        // Older members have no users. A node that is behind may know an old list of members.
+        let has_none = !self.node.takes_programs();
+        if self.is_new_shard() || (has_none && !self.knew_users()) {
+            return Err(Error::refused(Refusal::Starting));
+        } else if has_none {
             return Ok(self.users());
         }
-        let conf = self.conf_password();
-        let applied = self.users.directory(self.node.users(), &conf);
-        let users = record::newest(|program| self.node.run_one(program, deadline), &conf, &applied)?;
-        if !Arc::ptr_eq(&users, &applied) {
-            self.ahead.note(&users);
-            self.note_change();
+        let options = RequestOptions::until(deadline);
+        let run = |program| self.node.run(&[program], &options, Port::Plain).pop();
+        let run = |program| run(program).expect("each program has an answer");
+        let known = self.users();
+        let users = record::newest(run, &self.conf_password(), &known)?;
+        if !Arc::ptr_eq(&users, &known) {
+            self.note_users(&users);
         }
         Ok(users)
     }
@@ -327,12 +432,18 @@ impl Access {
         self.node.keeps_users()?;
         let run = |program| self.node.run_one(program, deadline);
         let (users, result) = record::change(run, &self.conf_password(), Some(&self.users()), edit)?;
-        self.ahead.note(&users);
-        self.note_change();
+        self.note_users(&users);
         Ok((users, result))
     }
 
-    fn login_deadline(&self) -> Instant {
+    fn note_users(&self, users: &Arc<Directory>) {
+        let is_news = self.ahead.note(users);
+        if is_news {
+            self.note_change();
+        }
+    }
+
+    pub(super) fn login_deadline(&self) -> Instant {
         time::now() + LEADER_TIMEOUT + self.node.round_trip() * 6
     }
 }

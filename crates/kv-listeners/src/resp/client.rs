@@ -10,7 +10,7 @@ use kv_protocol::command::Call;
 use kv_protocol::command::events::Topic;
 use kv_store::redis::blocking;
 
-use super::access::Login;
+use super::access::{Lasting, Login};
 
 /// What other connections may see of one (`CLIENT LIST`).
 #[derive(Default)]
@@ -22,6 +22,8 @@ pub(crate) struct Client {
     is_in_pipeline: AtomicBool,
     /// Relaxed: those who read it look again.
     is_blocked_after_write: AtomicBool,
+    /// It checks its own rights after the change, so that it gets its reply before it is ended.
+    is_changing_users: AtomicBool,
     login: Spin<Option<Login>>,
     pub(super) subscriptions: Spin<Names>,
     /// The command in which it is blocked.
@@ -53,6 +55,12 @@ pub(super) struct Shown {
     pub(super) has_broadcasts: bool,
 }
 
+impl Shown {
+    pub(super) fn is_tracking(&self) -> bool {
+        self.redirect.is_some_and(|redirect| redirect >= 0)
+    }
+}
+
 impl Client {
     /// Notes the bytes of the requests that are executed.
     pub(super) fn note_input(&self, bytes: usize) {
@@ -73,6 +81,14 @@ impl Client {
     pub(super) fn note_login(&self, login: &Login) {
         let old = self.login.lock(|own| own.replace(login.clone()));
         drop(old);
+    }
+
+    pub(super) fn note_changing_users(&self, is_changing: bool) {
+        self.is_changing_users.store(is_changing, Ordering::SeqCst);
+    }
+
+    pub(super) fn is_changing_users(&self) -> bool {
+        self.is_changing_users.load(Ordering::SeqCst)
     }
 
     /// Who the client is. Nothing before its connection is served.
@@ -112,17 +128,22 @@ impl Client {
         drop(self.blocked_in.lock(|own| std::mem::replace(own, call)));
     }
 
-    /// The requests for which the client needs its rights as long as it is connected.
-    pub(super) fn lasting_requests(&self) -> Vec<Vec<Bytes>> {
+    pub(super) fn lasting(&self) -> Lasting {
         let all = ["subscribe", "psubscribe", "ssubscribe"]
             .into_iter()
             .zip(self.subscriptions.lock(|all| all.clone()));
         let subscriptions =
             all.flat_map(|(command, names)| names.into_iter().map(move |name| vec![command.into(), name]));
-        subscriptions
-            .chain(self.shown.lock(|shown| shown.is_monitor).then(|| vec!["monitor".into()]))
+        let (is_monitor, is_tracking, replication) = self
+            .shown
+            .lock(|shown| (shown.is_monitor, shown.is_tracking(), shown.is_replica.then_some(shown.command)));
+        let requests = subscriptions
+            .chain(is_monitor.then(|| vec!["monitor".into()]))
+            .chain(is_tracking.then(|| vec!["client".into(), "tracking".into()]))
+            .chain(replication.map(|command| vec![command.into()]))
             .chain(self.blocked_in.lock(|call| call.clone()).map(|call| call.words.clone()))
-            .collect()
+            .collect();
+        Lasting { requests, is_replica: replication.is_some(), is_tracking }
     }
 
     /// The name that the client has given itself.

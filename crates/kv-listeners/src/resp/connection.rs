@@ -22,6 +22,7 @@ mod read;
 mod replicate;
 mod replies;
 mod resend;
+mod review;
 mod send;
 
 mod subscribe;
@@ -233,7 +234,10 @@ impl ClientConnection<'_> {
                     "client broke the protocol"
                 );
                 let mut text = format!("ERR {error}");
-                if self.is_stranger() {
+                if self.is_stranger() && self.session.login.is_undecided(&self.server.access) {
+                    // The limits of a stranger may not apply to it.
+                    text = access::NOT_READY.to_owned();
+                } else if self.is_stranger() {
                     // Redis' words, which say that the password is missing.
                     text = text.replace("invalid multibulk", "unauthenticated multibulk");
                     text = text.replace("invalid bulk", "unauthenticated bulk");

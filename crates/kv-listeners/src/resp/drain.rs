@@ -40,7 +40,9 @@ pub(super) fn is_draining(server: &ServerState) -> bool {
 pub(super) fn drain(server: &ServerState, length: Duration) {
     let listener = &server.listener;
     let Some(cluster) = server.node.cluster() else { return };
-    let is_wanted = !length.is_zero() && (server.ports.is_strict || sentinel::watch::is_in_use(server));
+    let oldest = listener.list().first().map_or(u64::MAX, |connection| connection.id);
+    let is_wanted =
+        !length.is_zero() && (server.ports.is_strict || sentinel::mark::may_be_client(server, oldest));
     if !is_wanted || listener.accepted.get() == 0 || !has_staying_majority(server, cluster) {
         return;
     }

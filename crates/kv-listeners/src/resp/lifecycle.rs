@@ -25,8 +25,8 @@ pub struct Lifecycle {
     started: Stop,
     /// Begins with `SHUTDOWN`.
     pub shutdown: Stop,
-    /// The result of the last save, after which no file of Redis changes. Whoever changes those
-    /// files at a start or a stop holds the lock.
+    /// The result of the last save, after which no file of Redis changes. The lock is held while a
+    /// start or a stop changes those files.
     pub last_save: Mutex<Option<Result<(), String>>>,
     /// The client, or `shutdown-on-sigterm`, has said `SAVE`.
     pub demands_save: AtomicBool,

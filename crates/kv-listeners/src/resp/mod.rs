@@ -41,6 +41,8 @@ mod other_nodes;
 
 mod access;
 
+mod sentinel_clients;
+
 mod denials;
 
 mod backlog;

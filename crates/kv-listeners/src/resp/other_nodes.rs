@@ -3,12 +3,13 @@
 //!
 //! ```text
 //!   CLIENT LIST, KILL, UNBLOCK ──┐
-//!                                ├──► OtherNodes ──► KvClients.Ask ──► ServerHandle::answer_node
+//!   roll call, Sentinel clients ─┼──► OtherNodes ──► KvClients.Ask ──► ServerHandle::answer_node
 //!   push::redirects ─────────────┘
 //! ```
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::time;
@@ -34,7 +35,7 @@ pub(super) struct OtherNode {
 /// Why a node has not answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Silence {
-    /// It runs a release before 0.4.0.
+    /// It refuses the question, as a release does that lacks it.
     Older,
     /// Its leader reports it as down, so it is not asked.
     Down,
@@ -57,17 +58,28 @@ impl OtherNodes {
         &self,
         is_meant: impl Fn(u64) -> bool,
         words: &[Bytes],
+        deadline: Instant,
     ) -> Vec<(OtherNode, Result<ClientsResponse, Silence>)> {
         let nodes = self.list().into_iter().filter(|(node, _)| is_meant(node.id));
         at_once(nodes, |(node, is_up)| {
-            let answer = if is_up { self.ask(&node, words.to_vec()) } else { Err(Silence::Down) };
+            let answer =
+                if is_up { self.ask_until(&node, words.to_vec(), deadline) } else { Err(Silence::Down) };
             (node, answer)
         })
     }
 
     pub(super) fn ask(&self, node: &OtherNode, words: Vec<Bytes>) -> Result<ClientsResponse, Silence> {
+        self.ask_until(node, words, time::now() + self.timeouts.request())
+    }
+
+    fn ask_until(
+        &self,
+        node: &OtherNode,
+        words: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<ClientsResponse, Silence> {
         let cluster = self.node.cluster().ok_or(Silence::Unreachable)?;
-        match cluster.ask_about_clients(&node.address, words, time::now() + self.timeouts.request()) {
+        match cluster.ask_about_clients(&node.address, words, deadline) {
             Heard::Answer(response) => Ok(response),
             Heard::Older => Err(Silence::Older),
             Heard::Nothing => Err(Silence::Unreachable),

@@ -25,6 +25,7 @@ use kv_store::redis::parse_integer;
 use kv_store::replication::{Commands, write_for_replica, write_round, write_snapshot};
 
 use super::access::Login;
+use super::client::Client;
 use super::decode::Arguments;
 use super::encode::Output;
 use super::state::ServerState;
@@ -81,6 +82,7 @@ pub(super) struct Master<'a> {
     pub(super) server: &'a ServerState,
     pub(super) stream: &'a Stream,
     pub(super) login: Login,
+    pub(super) client: &'a Client,
     pub(super) handshake: Handshake,
     pub(super) port: Port,
     pub(super) peer: SocketAddr,
@@ -210,7 +212,7 @@ impl<'a> Master<'a> {
     ///
     /// # Errors
     /// Why a replica is disconnected, or a file is not complete.
-    pub(super) fn serve(mut self, start: Start<'_>) -> Result<(), String> {
+    pub(super) fn serve(self, start: Start<'_>) -> Result<(), String> {
         let Start { pin, listener, greeting, needs_copy } = start;
         let mut out = Socket { stream: self.stream, unsent: Vec::new() };
         out.write_all(greeting.unwrap_or_default().as_bytes()).map_err(|error| error.to_string())?;
@@ -221,8 +223,7 @@ impl<'a> Master<'a> {
             return sent.map(drop).map_err(|error| error.to_string());
         };
         let signals = Signals::default();
-        let server = self.server;
-        let cluster = server.node.cluster().expect("it has admitted the replica");
+        let cluster = self.server.node.cluster().expect("it has admitted the replica");
         let entry = cluster.redis_replicas().entry(self.name());
         if !needs_copy {
             entry.note_acknowledgement();
@@ -231,7 +232,7 @@ impl<'a> Master<'a> {
             let sender = scope.spawn(|| {
                 let mut commands = Commands::new(out, u128::from(random()) << 64 | u128::from(random()));
                 send_first(&mut commands, needs_copy.then_some(&pin), &signals)?;
-                send_rounds(server, &listener, &mut commands, pin)
+                send_rounds(&self, &listener, &mut commands, pin)
             });
             let watched =
                 self.watch(&listener, &signals, || entry.note_acknowledgement(), || sender.is_finished());
@@ -241,9 +242,14 @@ impl<'a> Master<'a> {
         })
     }
 
+    fn check_rights(&self) -> Result<(), String> {
+        let is_revoked = self.login.is_revoked(&self.server.access.users(), || self.client.lasting());
+        if is_revoked { Err("its user has lost the right to back up".to_owned()) } else { Ok(()) }
+    }
+
     /// Reads the acknowledgements, and checks that the replica may go on, until the sender ends.
     fn watch(
-        &mut self,
+        &self,
         listener: &Listener<'_>,
         signals: &Signals,
         on_acknowledgement: impl Fn(),
@@ -269,9 +275,8 @@ impl<'a> Master<'a> {
             }
             if time::now() > heard + TIMEOUT {
                 return Err(format!("it was silent for {TIMEOUT:?}"));
-            } else if !self.login.follow(&self.server.access.users(), false) || !self.login.may_back_up() {
-                return Err("its user has lost the right to back up".to_owned());
             }
+            self.check_rights()?;
             listener.fault().map_or(Ok(()), Err)?;
         }
         Ok(())
@@ -331,7 +336,7 @@ fn send_first(commands: &mut Commands<impl Write>, copy: Option<&Pin>, signals: 
 }
 
 fn send_rounds(
-    server: &ServerState,
+    master: &Master<'_>,
     listener: &Listener<'_>,
     commands: &mut Commands<impl Write>,
     mut old: Pin,
@@ -340,6 +345,8 @@ fn send_rounds(
     let mut ping = time::now() + PING_PERIOD;
     loop {
         let (new, changed) = listener.take().map_err(io::Error::other)?.expect("it has had the first state");
+        // After the take, so that no write that follows a change of the users is sent.
+        master.check_rights().map_err(io::Error::other)?;
         if slots_of(&new) != slots {
             return Err(io::Error::other(MOVING));
         } else if !changed.is_empty() {
@@ -354,7 +361,7 @@ fn send_rounds(
         if time::now() >= ping {
             ping = time::now() + PING_PERIOD;
             // The replica of a node that is cut off learns of it by the silence.
-            if server.node.cluster().is_none_or(|it| it.has_current_log()) {
+            if master.server.node.cluster().is_none_or(|it| it.has_current_log()) {
                 commands.put(&[b"PING"])?;
             }
         }

@@ -24,6 +24,7 @@ use super::hold::HOLD;
 use super::local::{connections, information, sentinel};
 use super::push::blocked::End;
 use super::push::redirects::INVALIDATE;
+use super::push::roll_call;
 use super::state::ServerState;
 use super::{Statistics, connection, drain};
 use crate::api::NodeApi;
@@ -144,6 +145,7 @@ impl Server {
         let state = &self.state;
         spawn_for(state, "sentinel", |state| sentinel::watch::act_as_sentinel(state));
         spawn_for(state, "follow-users", |state| state.follow_users());
+        spawn_for(state, "roll-call", |state| roll_call::call_rolls(&state.registrar, &state.other_nodes));
         spawn_for(state, "follow-shards", follow_shards);
         state.listener.start_placement();
         state.registrar.start();
@@ -184,9 +186,10 @@ impl ServerHandle {
         state.registrar.stop_all(deadline.min(time::now() + state.timeouts.remote()));
         state.orphans.wake();
         state.redirects.wake();
-        if let Some(apply_events) = state.node.cluster().map(|it| &it.store().apply_events) {
-            apply_events.wake();
-            apply_events.shards.notify_one();
+        if let Some(cluster) = state.node.cluster() {
+            cluster.store().apply_events.wake();
+            cluster.store().apply_events.shards.notify_one();
+            cluster.census().wanted.notify_one();
         }
     }
 }
@@ -241,6 +244,12 @@ impl ServerHandle {
             [name, rest @ ..] if name == INVALIDATE => self.state.redirects.receive(rest),
             [name] if name == HOLD => Ok(counted(sentinel::watch::hold_writes(&self.state))),
             [name] if name == drain::DRAINS => Ok(counted(drain::is_draining(&self.state).into())),
+            [name] if name == sentinel::mark::QUESTION => {
+                Ok(counted(self.state.sentinel_clients.has_own().into()))
+            }
+            [name, rest @ ..] if name == roll_call::REPORT => {
+                roll_call::answer(&self.state.registrar, rest).map(|()| counted(0))
+            }
             _ => connections::answer_node(&self.state, words),
         }
     }

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use fiber_runtime::sync::Mutex;
@@ -11,12 +10,11 @@ use kv_node::shards::Port;
 use kv_node::traces::Traces;
 use kv_process::metrics::Registry;
 use kv_process::runtime::stop::Stop;
-use kv_store::acl::Directory;
 use kv_store::redis::monitor::Monitors;
 use kv_store::redis::renames::Renames;
 use kv_values::budget::Budget;
 
-use super::access::{Access, Login};
+use super::access::Access;
 use super::client::Client;
 use super::config::{Config, Timeouts};
 use super::hold::Hold;
@@ -32,8 +30,10 @@ use super::push::redirects::Redirects;
 use super::push::registrar::Registrar;
 use super::push::registration::Registration;
 use super::push::relay::Relay;
+use super::push::revoker::Revoker;
 use super::push::subscriptions::Subscriptions;
 use super::push::tracking::TrackingTable;
+use super::sentinel_clients::SentinelClients;
 use super::settings::{Setting, Settings};
 use super::{Statistics, client_ids};
 use crate::api::NodeApi;
@@ -66,15 +66,15 @@ pub(super) struct ServerState {
     pub(super) relay: Arc<Relay>,
     pub(super) registrar: Arc<Registrar>,
     pub(super) orphans: Arc<Orphans>,
-    pub(super) access: Access,
+    pub(super) access: Arc<Access>,
+    pub(super) revoker: Arc<Revoker>,
     pub(super) pause: Pause,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) rdb_file: Option<Arc<RdbFile>>,
     pub(super) monitors: Arc<Monitors>,
     /// There if commands are traced.
     pub(super) traces: Option<Traces>,
-    /// A client has asked for the master.
-    pub(super) is_sentinel: AtomicBool,
+    pub(super) sentinel_clients: SentinelClients,
     /// The node that this one names as the master. The lock is held while that changes.
     pub(super) master: Mutex<Option<u64>>,
     pub(super) hold: Hold,
@@ -107,7 +107,7 @@ impl ServerState {
         let timeouts = Timeouts::new(&node, &config);
         let settings = Arc::<Settings>::default();
         let metrics = Arc::new(Metrics::new(registry));
-        let access = Access::new(&node, &timeouts);
+        let access = Arc::new(Access::new(&node, &timeouts));
         let statistics = Statistics::new(&node, &settings, &metrics, registry, &listener);
 
         let stop = Arc::<Stop>::default();
@@ -117,9 +117,19 @@ impl ServerState {
         let push_queues = PushQueues::new(&config, &budget, &metrics);
         let other_nodes = OtherNodes::new(&node, &timeouts);
         let redirects = Redirects::new(&budget, &listener, &stop, &push_queues, &other_nodes);
-        let tracking_table = TrackingTable::new(&node, &settings, &budget, &push_queues, &redirects);
-        let delivery =
-            Delivery::new(&node, &listener, &stop, &blocked, &subscriptions, &own, &tracking_table);
+        let tracking_table =
+            TrackingTable::new(&node, &settings, &budget, &access, &listener, &push_queues, &redirects);
+        let revoker = Revoker::new(&access, &listener, &push_queues, &tracking_table);
+        let delivery = Arc::new(Delivery {
+            node: Arc::clone(&node),
+            listener: Arc::clone(&listener),
+            stop: Arc::clone(&stop),
+            blocked: Arc::clone(&blocked),
+            subscriptions: Arc::clone(&subscriptions),
+            own: Arc::clone(&own),
+            tracking_table: Arc::clone(&tracking_table),
+            revoker: Arc::clone(&revoker),
+        });
         let relay = Arc::new(Relay {
             node: Arc::clone(&node),
             timeouts: Arc::clone(&timeouts),
@@ -166,12 +176,13 @@ impl ServerState {
             registrar,
             orphans,
             access,
+            revoker,
             pause: Pause::default(),
             lifecycle: Arc::default(),
             rdb_file: None,
             monitors: Arc::default(),
             traces: None,
-            is_sentinel: AtomicBool::new(false),
+            sentinel_clients: SentinelClients::default(),
             master: Mutex::new(None),
             hold: Hold::default(),
             last_replies: Stop::default(),
@@ -212,33 +223,15 @@ impl ServerState {
         POLICY_NAMES.get(self.node.setting(POLICY_SETTING).unwrap_or(0) as usize).unwrap_or(&POLICY_NAMES[0])
     }
 
-    /// Ends the connections whose user is gone, or has lost the right to what they monitor, wait
-    /// for or subscribe to, but for the one with the number `except`.
-    pub(super) fn end_gone(&self, users: &Directory, except: Option<u64>) {
-        for connection in self.listener.list() {
-            let lasting = connection.data.lasting_requests();
-            let is_over = |login: Login| {
-                login.is_gone(users) || lasting.iter().any(|request| login.has_lost(users, request))
-            };
-            if Some(connection.id) != except && connection.data.login().is_some_and(is_over) {
-                connection.kill();
-            }
-        }
-    }
-
-    /// Does so whenever the users change, and follows the settings, until the server stops.
+    /// Follows the users, for the sake of idle connections, and the settings, until the server
+    /// stops.
     pub(super) fn follow_users(&self) {
-        let mut last = self.access.users();
         while !self.listener.is_stopping() {
             // Without clients there is no connection to end.
             self.listener.pause(if self.listener.len() == 0 { IDLE_PERIOD } else { PERIOD });
             self.access.knew_users();
             self.follow_settings();
-            let users = self.access.users();
-            if !Arc::ptr_eq(&last, &users) {
-                self.end_gone(&users, None);
-                last = users;
-            }
+            self.revoker.enforce();
         }
     }
 

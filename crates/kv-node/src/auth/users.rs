@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Mutex, Spin};
 use kv_config::{ClusterSecret, Password, Settings, TlsClients};
-use kv_protocol::command::{Error, Program};
+use kv_protocol::command::{Error, Program, Refusal};
 use kv_store::acl::{Cache, Directory, record};
 use raft_core::core::Role;
 
@@ -23,7 +23,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 pub enum Admission {
     Admitted,
     Refused,
-    /// The node knows of no password, but has not caught up with the others since its start.
+    /// The node may lack changes of the users, and no leader reports them.
     Undecided,
 }
 
@@ -132,7 +132,11 @@ impl Auth {
     pub fn current_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
         let leads =
             self.group.replica.get().is_some_and(|it| it.standing().0 == Role::Leader && it.caught_up());
-        if leads || !self.group.versions.all_understand(Program::SINCE) {
+        // Older members have no users. A node that is behind may know an old list of members.
+        let has_none = !self.group.versions.all_understand(Program::SINCE);
+        if self.group.lacks_shared_keys() || (has_none && !self.group.has_caught_up_once()) {
+            return Err(Error::refused(Refusal::Starting));
+        } else if leads || has_none {
             return Ok(self.known_users());
         }
         let options = RequestOptions::until(deadline);
@@ -142,22 +146,23 @@ impl Auth {
 
     /// Checks the name and the password of a browser, if the user `default` needs a password.
     pub fn admit_browser(&self, login: Option<(&[u8], &[u8])>) -> Admission {
-        let is_current = self.group.has_caught_up_once();
-        let known = self.known_users();
-        if known.default_user().is_open() {
-            return if is_current { Admission::Admitted } else { Admission::Undecided };
-        }
-        let Some((name, password)) = login else { return Admission::Refused };
-        let admits = |users: &Directory| users.log_in(name, password).is_some();
-        if is_current && admits(&known) {
-            return Admission::Admitted;
+        let judge = |users: &Directory| {
+            let logs_in = login.is_some_and(|(name, password)| users.log_in(name, password).is_some());
+            if logs_in || users.default_user().is_open() { Admission::Admitted } else { Admission::Refused }
+        };
+        if self.group.has_caught_up_once() && !self.group.lacks_shared_keys() {
+            let admission = judge(&self.known_users());
+            if admission == Admission::Admitted || login.is_none() {
+                return admission;
+            }
+        } else if self.group.replica.get().is_none_or(|it| it.standing().2.is_none()) {
+            return Admission::Undecided;
         }
         // The user may be new, and this node may be behind. As on the Redis port, wrong passwords
         // cost the leader one question at a time.
         let deadline = self.group.call_deadline(LEADER_TIMEOUT);
-        let _turn = self.asking.lock();
-        let users = self.current_users(deadline).unwrap_or(known);
-        if admits(&users) { Admission::Admitted } else { Admission::Refused }
+        let Some(_turn) = self.asking.lock_until(deadline) else { return Admission::Undecided };
+        self.current_users(deadline).map_or(Admission::Undecided, |users| judge(&users))
     }
 
     /// Returns what is unsafe about the peer port.

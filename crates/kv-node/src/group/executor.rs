@@ -40,7 +40,7 @@ use super::eviction::Policy;
 use super::operation::{Answer, Operation};
 use super::presence::BlockedClients;
 use super::scripts::{Context, Texts, Trials};
-use super::{Group, from_read};
+use super::{Group, census, from_read};
 use old_members::Speculation;
 use replies::{Executed, Replies};
 use room::Room;
@@ -175,7 +175,7 @@ impl Executor<'_> {
         let has_failed = self.replies.take_failure();
         if has_failed || self.epoch != epoch {
             self.blocked_clients = BlockedClients::new(group.store.receipts.base(), dialect.keeps_replies());
-            self.subscriber_counts = SubscriberCounts::default();
+            self.subscriber_counts.clear();
             self.epoch = epoch;
         }
         let result = now.map(|now| {
@@ -183,6 +183,7 @@ impl Executor<'_> {
             blocked_clients.begin_batch();
             let subscriber_counts = &mut self.subscriber_counts;
             let events = if dialect.has_events() { group.setting(EVENTS_SETTING) } else { None };
+            subscriber_counts.settled_round = group.census.settled_round();
             subscriber_counts.events = Events(events.unwrap_or(0) as u16);
             self.room.begin(group, dialect);
             let bounds = Bounds { memory_bytes: self.room.limit, ..group.config.bounds };
@@ -598,6 +599,11 @@ impl JobBatch<'_> {
             write_batch.stopped().is_some() || (self.full_disk.is_some() && write_batch.adds_data());
         if is_refused {
             *answer = match write_batch.take_stop() {
+                Some(Stop::Uncounted) => {
+                    let round = write_batch.subscriber_counts_mut().map_or(0, |counts| counts.round());
+                    self.group.census.ask(round, self.group.round_trip());
+                    Err(census::POSTPONED)
+                }
                 Some(stop) => operation.stopped(stop),
                 None => Err(Error::from_reply(self.full_disk.unwrap_or_default())),
             };
@@ -605,6 +611,7 @@ impl JobBatch<'_> {
         }
         if let Some(texts) = texts
             && self.full_disk.is_none()
+            && !census::is_postponed(answer)
         {
             // The client counts on them whatever has become of its script.
             redis::keep_scripts(write_batch, &texts);

@@ -15,12 +15,14 @@
 //! - `clock`: the time by which keys expire. `expiry`: their removal.
 //! - `versions`: what all members understand; `dialect`: what the log may therefore contain.
 //! - `memory`: `max_memory`; `eviction`; `budget`.
-//! - `presence`: the blocked clients of all nodes. `load`: the slots that are written most.
+//! - `presence`: the blocked clients of all nodes. `census`: the wait for their subscribers.
+//! - `load`: the slots that are written most.
 //! - `loading`, `watchdog`: whether this node can serve. `transfer`: a leader that cannot.
 //! - `gate`: holds writes during the last save of a node.
 //! - `throttle`: delays writes while a snapshot is late. `defragmenter`: its switch and figures.
 
 mod budget;
+mod census;
 mod clock;
 mod defragmenter;
 mod dialect;
@@ -69,6 +71,7 @@ use kv_process::runtime;
 use kv_process::runtime::date::CLOCK;
 use kv_process::runtime::stop::Stop;
 use kv_protocol::command::{Error, ReadMode, Refusal};
+use kv_protocol::slots::FIRST_SHARD;
 use kv_store::keyspace::{Bounds, Store, View};
 use kv_store::machine::KvMachine;
 use kv_store::redis::{Needs, Route};
@@ -82,6 +85,7 @@ use job::Job;
 use load::Load;
 use operation::BackgroundTask;
 
+pub use census::{Census, RollCall};
 pub(crate) use dialect::Dialect;
 pub use expiry::PERIOD as EXPIRY_PERIOD;
 pub use memory::MemoryLimit;
@@ -165,6 +169,8 @@ pub struct Group {
     pub versions: versions::Versions,
     measured: Spin<[Charge; 3]>,
     has_caught_up: AtomicBool,
+    has_shared_keys: AtomicBool,
+    pub census: Census,
     pub(crate) load: Load,
     pub throttle: throttle::Throttle,
     pub permits: permits::Permits,
@@ -202,6 +208,8 @@ impl Group {
             queue,
             scripts,
             has_caught_up: AtomicBool::new(false),
+            has_shared_keys: AtomicBool::new(false),
+            census: Census::default(),
             load: Load::new(),
             throttle: Default::default(),
             permits: Default::default(),
@@ -282,6 +290,19 @@ impl Group {
         let is_caught_up = self.is_caught_up();
         // Relaxed: the store has its own synchronization.
         self.has_caught_up.fetch_or(is_caught_up, Ordering::Relaxed) || is_caught_up
+    }
+
+    /// Whether this is a new shard that has not received the users, functions and settings yet.
+    #[inline]
+    pub fn lacks_shared_keys(&self) -> bool {
+        // Relaxed: the store has its own synchronization.
+        if self.has_shared_keys.load(Ordering::Relaxed) {
+            return false;
+        }
+        let Some(routes) = self.store.routes() else { return false };
+        let has_them = routes.own.shard == FIRST_SHARD || routes.own.copied > 0;
+        self.has_shared_keys.store(has_them, Ordering::Relaxed);
+        !has_them
     }
 
     /// Whether the node knows which shard it belongs to, if any. Until it has loaded its state, a
@@ -441,7 +462,15 @@ impl Group {
             Err(channel::SendTimeoutError::Timeout(_)) => return Err(Error::refused(Refusal::Overloaded)),
             Err(channel::SendTimeoutError::Closed(_)) => return Err(Error::refused(Refusal::Stopping)),
         }
-        match handle.wait(options.deadline) {
+        let mut finished = handle.wait(options.deadline);
+        if let Ok((answers, _)) = &mut finished
+            && answers.pop_if(census::is_postponed).is_some()
+            && answers.is_empty()
+        {
+            self.census.wait(options.deadline);
+            return Ok(None);
+        }
+        match finished {
             Ok((answers, None)) => Ok(Some(answers)),
             // No entry shows that this node still led when it executed the batch.
             Ok((answers, Some(term))) => {

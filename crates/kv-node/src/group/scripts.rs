@@ -22,6 +22,7 @@ use kv_protocol::command::{Error, Program, Refusal, Reply};
 use kv_script::{self, ScriptLimits, trial};
 use kv_store::acl::{Cache, User};
 use kv_store::keyspace::{RESERVED_DATABASE, USERS, WriteBatch};
+use kv_store::redis::audit::{Actor, Outcome};
 use kv_store::redis::monitor::Monitors;
 use kv_store::redis::renames::Renames;
 use kv_store::redis::session::{Environment, FindPermit, Listener, Session};
@@ -168,6 +169,14 @@ impl Scripts {
             return Err(Error::refused(Refusal::DeadlineExceeded));
         }
         notes.stop.into_iter().for_each(|stop| write_batch.stop(stop));
+        if !notes.flushes.is_empty() && write_batch.stopped().is_none() {
+            // Only the script of a user with limited rights carries a name.
+            let user =
+                if let Program::Limited { user, .. } = program { &user[..] } else { b"(unrestricted)" };
+            for (database, name) in &notes.flushes {
+                Actor { user, address: &"lua" }.log(*database, &&[name][..], Outcome::Requested);
+            }
+        }
         Ok(reply)
     }
 

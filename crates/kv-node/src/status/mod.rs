@@ -200,6 +200,9 @@ impl StatusReporter {
         if let Some(leader) = self.detector.hindered_leader() {
             return Err(format!("the leader, node {leader}, is loading or stalled"));
         }
+        if self.group.lacks_shared_keys() {
+            return Err("this new shard has not received the users and the settings yet".to_owned());
+        }
         if replica.caught_up() {
             if !self.detector.has_current_log() {
                 return Err("the log of this node is not current".to_owned());

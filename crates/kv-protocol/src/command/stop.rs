@@ -42,6 +42,8 @@ pub enum Stop {
     ReadOnly,
     /// It has a key that this shard does not serve.
     Redirect(Redirect),
+    /// It counts subscribers, and some nodes have not reported theirs to this leader yet.
+    Uncounted,
 }
 
 impl Stop {
@@ -62,6 +64,7 @@ impl Stop {
             Stop::Values => format!("the {what} uses too many values at once"),
             Stop::Panic => "internal error in a command, see the log of the node".to_owned(),
             Stop::Redirect(redirect) => redirect.to_string(),
+            Stop::Uncounted => "the leader does not know all subscribers yet".to_owned(),
             Stop::Version => format!("the {what} needs a newer release on all nodes"),
         };
         format!("ERR {cause}. It has changed nothing.")

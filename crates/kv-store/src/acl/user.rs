@@ -1,7 +1,7 @@
 //! One user: whether it may log in, its passwords, and its rights as rules of `ACL SETUSER` have
 //! made them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kv_protocol::command::glob::Matcher;
@@ -357,6 +357,25 @@ impl User {
     /// Whether the user may read all data at once: all keys, and the users.
     pub fn may_back_up(&self) -> bool {
         self.reads_all_with(b"") && self.check(&&[&b"acl"[..], b"list"][..]).is_ok()
+    }
+
+    /// Whether a pattern of the user lets it read a key, with whichever command.
+    pub fn may_read(&self, key: &[u8]) -> bool {
+        let mut matcher = Matcher::default();
+        self.read_patterns().any(|pattern| matcher.matches(pattern, key))
+    }
+
+    /// Whether the user has each pattern with which it could read keys at an `earlier` time.
+    pub fn still_reads(&self, earlier: &User) -> bool {
+        let own: BTreeSet<&[u8]> = self.read_patterns().collect();
+        own.contains(&b"*"[..]) || earlier.read_patterns().all(|pattern| own.contains(pattern))
+    }
+
+    fn read_patterns(&self) -> impl Iterator<Item = &[u8]> {
+        [&self.rights].into_iter().chain(&self.selectors).flat_map(|selector| {
+            let listed = selector.keys.iter().filter(|(used, _)| used & READ != 0);
+            listed.map(|(_, pattern)| &pattern[..]).chain(selector.has_all_keys.then_some(&b"*"[..]))
+        })
     }
 
     /// Whether the user may `GET` every key that begins with `prefix`.

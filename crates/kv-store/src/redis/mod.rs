@@ -13,6 +13,7 @@
 pub mod spec;
 
 mod algebra;
+pub mod audit;
 pub mod blocking;
 mod catalog;
 mod collections;

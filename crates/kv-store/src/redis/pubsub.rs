@@ -5,6 +5,7 @@ use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::events::{Message, Topic};
 use kv_protocol::command::since::TYPES_SINCE;
+use kv_protocol::command::stop::Stop;
 
 use super::keys::matches;
 use super::spec::*;
@@ -31,8 +32,7 @@ pub(super) fn rows() -> Vec<Spec> {
         own("punsubscribe [pattern...]", Local::Unsubscribe(Topic::Pattern)).doc("Unsubscribes from patterns."),
         own("sunsubscribe [shardchannel...]", Local::Unsubscribe(Topic::Shard)).doc("Unsubscribes from sharded channels."),
 
-        container("pubsub").doc("Describes the subscriptions of all nodes.")
-            .differs("After a failover, the counts lack a node until it has reported to the new leader."),
+        container("pubsub").doc("Describes the subscriptions of all nodes; at the cluster port, those of this node."),
         leader("pubsub|channels [pattern]", |batch, words| channels(batch, words, Topic::Channel)).doc("Lists the channels with subscribers."),
         leader("pubsub|numsub [channel...]", |batch, words| subscribers(batch, words, Topic::Channel)).doc("Counts the subscribers of channels."),
         leader("pubsub|numpat", |batch, _| Ok(count(subscriber_counts(batch)?.names(Topic::Pattern).len()))).doc("Counts the patterns."),
@@ -44,7 +44,11 @@ pub(super) fn rows() -> Vec<Spec> {
 }
 
 fn subscriber_counts<'a>(batch: &'a WriteBatch<'_>) -> Result<&'a SubscriberCounts> {
-    batch.subscriber_counts().ok_or("ERR pub/sub cannot be used here".into())
+    let subscriber_counts = batch.subscriber_counts().ok_or("ERR pub/sub cannot be used here")?;
+    if !subscriber_counts.is_settled() && !batch.obeys_source() {
+        batch.stop(Stop::Uncounted);
+    }
+    Ok(subscriber_counts)
 }
 
 fn publish(batch: &mut WriteBatch<'_>, words: Words<'_>, is_sharded: bool) -> Result {
@@ -57,7 +61,7 @@ fn publish(batch: &mut WriteBatch<'_>, words: Words<'_>, is_sharded: bool) -> Re
     let by_pattern: u64 = patterns.map(|pattern| subscriber_counts.count(Topic::Pattern, pattern)).sum();
     let receivers =
         by_pattern + subscriber_counts.count(if is_sharded { Topic::Shard } else { Topic::Channel }, channel);
-    // Also without receivers: a new leader may not know all of them yet.
+    // Also without receivers: a node that was silent may have some.
     batch.apply(Effect::Message(Message {
         is_sharded,
         channel: Bytes::copy_from_slice(channel),

@@ -367,6 +367,9 @@ impl Calls<'_, '_> {
             Run::Local(_) => Err(NOT_ALLOWED.into()),
             _ => {
                 let reply = self.on_keys(spec, words);
+                if super::audit::is_flush(spec) && !matches!(reply, Reply::Error(_)) {
+                    self.session.notes.borrow_mut().flushes.insert((self.database, spec.name));
+                }
                 let took = clock.now().saturating_duration_since(start);
                 self.session.count(Count::Call { spec, took, has_failed: matches!(reply, Reply::Error(_)) });
                 Ok(reply)

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -87,6 +88,8 @@ pub struct Notes {
     pub has_missed: bool,
     /// Why a script was stopped. The program then counts as not executed.
     pub stop: Option<Stop>,
+    /// The flushes of the scripts, each once: the database and the name of the row.
+    pub flushes: BTreeSet<(u8, &'static str)>,
     /// What shards would do to the scripts.
     pub cross_slot_effect: Option<CrossSlotEffect>,
     /// The statistics of a trial, which count unless the program runs again.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use fiber_rpc::{CallError, Code};
 use fiber_runtime::time;
 use kv_admin::dashboard::Dashboard;
 use kv_admin::members::MemberChanges;
@@ -22,7 +23,7 @@ use kv_node::forward::leaders::LeaderCache;
 use kv_node::forward::reads::{FollowerReads, LocalReads};
 use kv_node::forward::scan::Scanner;
 use kv_node::group::cross_slot::CrossSlotCounters;
-use kv_node::group::{Answer, Answers, Group, MemoryLimit, RequestOptions, Sockets};
+use kv_node::group::{Answer, Answers, Census, Group, MemoryLimit, RequestOptions, Sockets};
 use kv_node::peers::broadcast::Heard;
 use kv_node::peers::connections::Peers;
 use kv_node::peers::health::FailureDetector;
@@ -43,6 +44,7 @@ use kv_protocol::wire::proto::{
 use kv_protocol::wire::shards::Description;
 use kv_store::keyspace::apply_events::ApplyEvent;
 use kv_store::keyspace::{Pin, Store};
+use kv_store::redis::blocking::PRESENCE;
 use kv_values::budget::Budget;
 use raft_core::core::NodeId;
 use raft_core::replica::Loading;
@@ -98,7 +100,7 @@ impl Execute for Api {
     }
 
     fn knows_users(&self) -> bool {
-        self.group.is_caught_up()
+        self.group.is_caught_up() && !self.group.lacks_shared_keys()
     }
 
     fn keeps_users(&self) -> Result<(), Error> {
@@ -241,6 +243,14 @@ impl Cluster for Api {
         self.group.loading.get()
     }
 
+    fn lacks_shared_keys(&self) -> bool {
+        self.group.lacks_shared_keys()
+    }
+
+    fn census(&self) -> &Census {
+        &self.group.census
+    }
+
     fn was_frozen(&self) -> bool {
         self.group.freezes.is_recent(time::recent())
     }
@@ -357,7 +367,11 @@ impl Cluster for Api {
         deadline: Instant,
     ) -> Heard<ClientsResponse> {
         let Some(channel) = self.peers.pooled_channel(address) else { return Heard::Nothing };
-        Heard::of(KvClientsClient::new(self.peers.counted(channel)).ask(&ClientsRequest { words }, deadline))
+        match KvClientsClient::new(self.peers.counted(channel)).ask(&ClientsRequest { words }, deadline) {
+            // It has the service, but not this question.
+            Err(CallError::Remote(status)) if status.code() == Code::InvalidArgument => Heard::Older,
+            result => Heard::of(result),
+        }
     }
 
     fn move_leadership(&self, to: u64, deadline: Instant) -> Result<(), String> {
@@ -382,7 +396,9 @@ impl Cluster for Api {
     }
 
     fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> ProgramAnswer {
-        let options = RequestOptions { may_share: true, ..RequestOptions::until(deadline) };
+        // A report of subscribers must not queue in one job after a command that waits for it.
+        let may_share = program.calls().iter().all(|call| call.words[0] != PRESENCE);
+        let options = RequestOptions { may_share, ..RequestOptions::until(deadline) };
         match shard {
             None => self.shards.run_here(program, options),
             // Until the node has the map, it would take any shard for its own.

@@ -147,7 +147,7 @@ fn open_rpc(
     let members = Arc::clone(&node.members);
     let mut rpc = Server::builder()
         .interceptor(Gate::new(Arc::clone(&node.auth), &node.metrics))
-        .service(LoginService::new(Arc::clone(&node.auth), Arc::clone(&node.group)))
+        .service(LoginService::new(Arc::clone(&node.auth)))
         .reflection(true)
         .diagnostics(node.peers.diagnostics().clone())
         .service(node.raft.clone())

@@ -25,14 +25,15 @@ use kv_store::acl::Directory;
 use kv_store::acl::clerks::Rights;
 use kv_store::keyspace::USERS;
 use kv_store::redis;
+use kv_store::redis::audit::{self, Actor, Outcome};
 
 use super::DEFAULT_DEADLINE;
 use super::login::{Caller, Claim, Identity, identity};
 
 /// What a user needs for a method.
 enum Needs {
-    /// Its password only: the HTTP port shows the same to everybody. The check does not wait, so it
-    /// works without a leader.
+    /// Its password only: the HTTP port shows the same to everybody. A password that this node
+    /// knows works without a leader.
     Password,
     /// These rights.
     Rights(fn(&Rights) -> Result<(), String>),
@@ -88,7 +89,9 @@ impl Gate {
         };
         match FOR_USERS.iter().find(|row| (row.0, row.1) == (service, method)) {
             None => Err(denied("this method needs the cluster secret".to_owned())),
-            Some((.., Needs::Password)) => known_rights(&self.auth, cx).map(drop),
+            // The user may be new, and this node may be behind.
+            Some((.., Needs::Password)) if known_rights(&self.auth, cx).is_ok() => Ok(()),
+            Some((.., Needs::Password)) => current_rights(&self.auth, cx, claim).map(drop),
             Some((.., Needs::Rights(check))) => {
                 check(&current_rights(&self.auth, cx, claim)?).map_err(denied)
             }
@@ -134,9 +137,7 @@ pub(super) fn rights(auth: &Auth, cx: &CallContext) -> Result<Option<Rights>, St
 /// As [`rights`], by the users that this node knows. It does not wait.
 pub(super) fn known_rights(auth: &Auth, cx: &CallContext) -> Result<Option<Rights>, Status> {
     let Some(Identity::User(claim)) = identity(cx) else { return Ok(None) };
-    let known = auth.known_users();
-    let newer = claim.newer_users.as_ref().filter(|newer| !known.is_since(newer));
-    admit(auth, newer.unwrap_or(&known), claim).map(Some)
+    admit(auth, &auth.known_users(), claim).map(Some)
 }
 
 fn current_rights(auth: &Auth, cx: &CallContext, claim: &Claim) -> Result<Rights, Status> {
@@ -164,6 +165,19 @@ fn admit(auth: &Auth, users: &Directory, claim: &Claim) -> Result<Rights, Status
 /// and again by the leader with that node as the caller.
 pub(crate) fn audit(cx: &CallContext, action: std::fmt::Arguments<'_>) {
     tracing::info!(caller = %Caller(cx), "{action}");
+}
+
+/// Logs the flushes among the commands of a client, before they are executed.
+pub(super) fn audit_flushes(cx: &CallContext, calls: &[Call]) {
+    let user = match identity(cx) {
+        Some(Identity::User(claim)) => &claim.name[..],
+        Some(Identity::Secret { .. }) => b"(cluster secret)",
+        None => b"(anonymous)",
+    };
+    for call in calls.iter().filter(|call| audit::flushes(&&call.words[..])) {
+        let actor = Actor { user, address: &cx.peer() };
+        actor.log(call.database, &&call.words[..], Outcome::Requested);
+    }
 }
 
 /// Calls [`audit_users`] for the commands of a program, and allocates nothing for ordinary ones.

@@ -3,25 +3,20 @@
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::sync::Spin;
 use kv_node::auth::users::Auth;
-use kv_node::group::Group;
 use kv_protocol::secret::{MAX_SECRETS, random_bytes};
 use kv_protocol::wire::login::{Side, Transcript, nonce};
 use kv_protocol::wire::proto::{
     KvLogin, KvLoginServer, LogInRequest, LogInResponse, Nonce, ProveRequest, ProveResponse,
 };
-use kv_store::acl::{Directory, hash};
+use kv_store::acl::hash;
 
 /// Most bytes of a user's name, which a connection keeps.
 const MAX_NAME_BYTES: usize = 16 << 10;
-
-/// How long a login waits for the users that the leader knows. Clients wait for a second.
-const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What a connection has logged in with.
 pub(super) enum Identity {
@@ -35,8 +30,6 @@ pub(super) enum Identity {
 pub(super) struct Claim {
     pub(super) name: Bytes,
     pub(super) password_hash: String,
-    /// The users of the leader, if this node did not know the password at the login.
-    pub(super) newer_users: Option<Arc<Directory>>,
 }
 
 /// The state of a connection on the server.
@@ -82,12 +75,11 @@ impl fmt::Display for Caller<'_> {
 /// Serves `KvLogin` for a node.
 pub(crate) struct LoginService {
     auth: Arc<Auth>,
-    group: Arc<Group>,
 }
 
 impl LoginService {
-    pub(crate) fn new(auth: Arc<Auth>, group: Arc<Group>) -> KvLoginServer<LoginService> {
-        KvLoginServer::new(LoginService { auth, group })
+    pub(crate) fn new(auth: Arc<Auth>) -> KvLoginServer<LoginService> {
+        KvLoginServer::new(LoginService { auth })
     }
 }
 
@@ -128,14 +120,9 @@ impl KvLogin for LoginService {
         if request.user.len() > MAX_NAME_BYTES {
             return Err(Status::invalid_argument("the name of the user is too long"));
         }
-        // The user may be new, and this node may be behind.
-        let newer_users = match self.auth.known_users().log_in(&request.user, &request.password) {
-            Some(_) => None,
-            None => self.auth.current_users(self.group.call_deadline(LEADER_TIMEOUT)).ok(),
-        };
         let name = Bytes::copy_from_slice(&request.user);
         let password_hash = hash(&request.password);
-        identify(cx, Identity::User(Claim { name, password_hash, newer_users }))?;
+        identify(cx, Identity::User(Claim { name, password_hash }))?;
         Ok(LogInResponse {})
     }
 }

@@ -54,6 +54,10 @@ impl proto::KvProgram for KvService {
         }
         programs.iter().for_each(|program| gate::audit_program(cx, program));
         let origin = origin(cx);
+        if origin.is_none() {
+            // A node that forwards a flush logs it with its own client.
+            programs.iter().for_each(|program| gate::audit_flushes(cx, program.calls()));
+        }
         let clock = &self.tick_clock;
         let start_by: Option<u64> = tag(cx, START_BY);
         let deadline = start_by.and_then(|ticks| clock.future(ticks));

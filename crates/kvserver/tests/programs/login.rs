@@ -122,3 +122,51 @@ fn each_conf_file_for_several_nodes_has_its_own_secret() {
     };
     assert!(secret().len() == 64 && secret() != secret());
 }
+
+#[test]
+fn a_node_without_a_majority_calls_no_password_wrong_at_any_port() {
+    let [http] = free_ports(1)[..] else { unreachable!() };
+    let fixture = Fixture::new(3, &format!("cluster_secret={SECRET}\npassword=old\nnode0http={http}\n"));
+    let mut node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
+    let _log = Lines::of(node.0.stderr.take().unwrap());
+    wait_for_ok(TIMEOUT, || TcpStream::connect(("127.0.0.1", http)));
+    // `default:old` and `shop:pw`.
+    for login in ["ZGVmYXVsdDpvbGQ=", "c2hvcDpwdw=="] {
+        let mut stream = connect(http);
+        let head = format!("Host: test\r\nAuthorization: Basic {login}\r\nConnection: close");
+        write!(stream, "GET /overview HTTP/1.1\r\n{head}\r\n\r\n").unwrap();
+        assert!(std::io::read_to_string(stream).unwrap().starts_with("HTTP/1.1 503"));
+    }
+    let conf = std::fs::read_to_string(fixture.conf()).unwrap();
+    let rpc = conf.lines().find_map(|line| line.strip_prefix("node0port=")).unwrap().parse().unwrap();
+    for line in ["status", "get k"] {
+        let output = kvctl_at(rpc, &format!("--user shop {line} --timeout-ms 2000")).output().unwrap();
+        assert!(!output.status.success() && !text(&output).contains("wrong"), "{}", text(&output));
+    }
+}
+
+#[test]
+fn changes_of_users_and_settings_and_flushes_are_logged_with_user_and_address() {
+    let (fixture, ports) = Fixture::with_listeners("");
+    let mut node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
+    let mut log = Lines::of(node.0.stderr.take().unwrap());
+    fixture.wait_until_served();
+    assert_eq!(redis(ports.resp, "ACL SETUSER ann on >pw ~* +@all"), "+OK");
+    log.wait_for("user changed");
+    let mut client = connect(ports.resp);
+    let by_ann = format!("user=\"ann\" address={}", client.local_addr().unwrap());
+    // A refused rule may be a password that lacks its `>`.
+    write!(client, "AUTH ann pw\r\nACL SETUSER bob on sesame\r\n").unwrap();
+    for (request, logged) in [
+        ("ACL SETUSER bob on >sesame +get", r#"command="acl|setuser" arguments="bob on >(redacted) +get""#),
+        (r#"ACL DELUSER bob "x\nuser=eve""#, r#"command="acl|deluser" arguments="bob x\\nuser=eve""#),
+        ("CONFIG SET maxmemory 1gb", r#"command="config|set" arguments="maxmemory 1gb""#),
+        ("ACL LOG RESET", r#"command="acl|log" arguments="RESET""#),
+        ("SELECT 3\r\nFLUSHDB", r#"database=3 command="flushdb" arguments="" outcome="done""#),
+    ] {
+        write!(client, "{request}\r\n").unwrap();
+        let line = log.wait_for(&by_ann);
+        assert!(line.contains(logged), "{line}");
+    }
+    assert!(!log.seen.contains("sesame"), "{}", log.seen);
+}

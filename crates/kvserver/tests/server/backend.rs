@@ -134,17 +134,26 @@ fn a_node_that_is_behind_judges_by_the_users_of_the_others() {
     do_all(&mut admin, &["ACL SETUSER app on >pw allkeys +@all", "AUTH app pw"]);
     do_all(&mut admin, &["ACL SETUSER default off"]);
     let setuser = "ACL SETUSER x on nopass ~* +@all";
-    for line in [setuser, "ACL LIST", "CLIENT LIST", "SLOWLOG GET", "GET k"] {
+    for line in [setuser, "ACL LIST", "CLIENT LIST", "SLOWLOG GET", "GET k", "PING", "INFO"] {
         let mut stranger = node.client();
-        assert_eq!(stranger.call("PING"), Reply::Simple("PONG".to_owned()));
         assert_eq!(stranger.call(line).error(), "NOAUTH Authentication required.", "{line}");
     }
-    // Without a leader the node takes the password that it knows, which is any.
-    let mut early = node.client();
-    node.backend.leaderless.store(true, Ordering::Relaxed);
-    do_all(&mut early, &["AUTH default x"]);
-    assert!(early.call(setuser).error().contains("no leader"));
-    node.backend.leaderless.store(false, Ordering::Relaxed);
-    assert_eq!(early.call(setuser).error(), "NOAUTH Authentication required.");
     assert_eq!(admin.call("ACL USERS").array().len(), 2);
+}
+
+#[test]
+fn a_node_that_is_behind_and_has_no_leader_neither_accepts_nor_refuses_a_login() {
+    let backend = Memory::default();
+    backend.is_behind.store(true, Ordering::Relaxed);
+    backend.leaderless.store(true, Ordering::Relaxed);
+    let request_timeout = std::time::Duration::from_millis(50);
+    let config = kvserver::resp::Config { request_timeout, ..Default::default() };
+    let node = InMemory::of(backend, config, Default::default());
+    for line in ["AUTH x", "AUTH default x", "AUTH app x", "HELLO 3 AUTH app x"] {
+        assert!(node.client().call(line).error().starts_with("LOADING "), "{line}");
+    }
+    for line in ["CLIENT TRACKING ON BCAST", "MONITOR", "CLUSTER GETKEYSINSLOT 1 1", "CONFIG GET *"] {
+        assert!(node.client().call(line).error().contains("no leader"), "{line}");
+    }
+    assert_eq!(node.client().call("SELECT 1"), ok());
 }

@@ -99,6 +99,7 @@ impl ClientConnection<'_> {
             {
                 self.execute_planned(batch, planned, read_mode)?;
                 self.wait_for_pause(writes)?;
+                self.follow_users()?;
             }
             if planned.len() > 0 && self.changes_execution(batch.request(request)) {
                 self.execute_planned(batch, planned, read_mode)?;
@@ -108,12 +109,14 @@ impl ClientConnection<'_> {
             if self.session.tracking.is_some() && !had_tracking {
                 self.push_queue()?;
                 self.hold_pushes(true);
+                self.follow_users()?;
             }
             let changes_replies = !(self.session.replies == self.replies && self.replies.is_settled());
             let changes_reads = self.session.read_mode != read_mode;
             let changes_monitoring = self.session.is_monitor != self.is_monitoring;
             let changes_state = changes_replies || changes_reads || changes_monitoring;
-            if changes_state || !matches!(next, Next::Request) {
+            let may_wait = !matches!(next, Next::Request);
+            if changes_state || may_wait {
                 self.execute_planned(batch, planned, read_mode)?;
                 self.session.scheduled_save.take().into_iter().for_each(Save::spawn);
             }
@@ -125,6 +128,9 @@ impl ClientConnection<'_> {
             }
             if changes_monitoring {
                 self.change_monitoring()?;
+            }
+            if (changes_state || may_wait) && !self.session.quit {
+                self.follow_users()?;
             }
             request += 1;
             if request < batch.len() && self.last_row.is_some() {
@@ -202,6 +208,25 @@ impl ClientConnection<'_> {
         }
     }
 
+    /// Follows the users. Returns whether the user of the connection may have lost a right.
+    #[inline(never)]
+    fn have_rights_changed(&mut self) -> Result<bool, Disconnected> {
+        if self.user_changes.is_some() && self.user_changes == self.server.access.user_changes() {
+            return Ok(false);
+        }
+        let earlier = self.session.login.clone();
+        self.follow_users()?;
+        Ok(!self.session.login.is_free() && !self.session.login.has_rights_of(&earlier))
+    }
+
+    #[cold]
+    fn run_with_new_rights(&mut self, program: &Program, now: Instant, mode: ReadMode) -> Answers {
+        match self.permit_again(program) {
+            Ok(program) => self.run_first(&[program], now, mode),
+            Err(error) => vec![Ok(Reply::Error(error.into()))].into(),
+        }
+    }
+
     #[cold]
     fn refusals(&self, error: Error, programs: usize) -> Vec<Answer> {
         vec![Err(error); if self.outage.is_some() { 1 } else { programs }]
@@ -275,10 +300,20 @@ impl ClientConnection<'_> {
         first: usize,
         mode: ReadMode,
     ) -> Result<usize, Disconnected> {
+        let may_have_waited = first > 0 || self.backlog.is_some();
         self.wait_for_turn()?;
+        if may_have_waited {
+            planned.has_old_rights |= self.have_rights_changed()?;
+        }
         let start = time::recent();
         let programs = &planned.programs[first..];
-        let answers = &mut self.run_first(programs, start, mode)[..];
+        let answers = &mut match planned.has_old_rights {
+            false => self.run_first(programs, start, mode),
+            true => self.run_with_new_rights(&programs[0], start, mode),
+        }[..];
+        if planned.needs_review {
+            self.review(programs, answers);
+        }
         let mut has_errors = false;
         let mut has_parts = false;
         for (program, answer) in programs.iter().zip(&mut *answers) {

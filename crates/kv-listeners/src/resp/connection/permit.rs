@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kv_protocol::command::{Error, Refusal};
+use kv_protocol::command::{Error, Program, Refusal};
 use kv_store::acl::Directory;
 use kv_store::redis::spec::{
     ALLOW_BUSY, DIAGNOSTIC, INTERNAL, LOADING, NO_AUTH, READONLY, SKIP_MONITOR, WRITE,
 };
-use kv_store::redis::{self, Local, Run, Spec};
+use kv_store::redis::{self, Client, Cluster, Local, Run, Spec};
 
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
@@ -18,7 +18,8 @@ use crate::resp::settings::Setting;
 use crate::resp::{access, local, reply};
 
 impl ClientConnection<'_> {
-    /// Takes over what has changed about the users.
+    /// Takes over what has changed about the users. Called before a batch, after each wait within
+    /// one, and after a lasting state has begun, which the revoker may have missed.
     #[inline(always)]
     pub(super) fn follow_users(&mut self) -> Result<(), Disconnected> {
         self.has_newest_users = self.server.node.knows_users();
@@ -29,9 +30,24 @@ impl ClientConnection<'_> {
 
     #[cold]
     fn follow_own_user(&mut self) -> Result<(), Disconnected> {
-        let is_there = self.session.login.follow(&self.server.access.users(), self.has_newest_users);
+        self.server.access.knew_users();
+        self.server.revoker.enforce();
+        let users = self.server.access.users();
+        let is_there = self.session.follow_users(self.connection, &users, self.has_newest_users);
         // Redis ends the connections of a user that is deleted, too.
-        if is_there { Ok(()) } else { Err(Disconnected) }
+        if is_there && !self.connection.has_left() { Ok(()) } else { Err(Disconnected) }
+    }
+
+    /// Checks a planned program again, because the rights of its user have changed since.
+    /// Returns the program as the node gets it now, or the error.
+    #[cold]
+    pub(super) fn permit_again(&self, program: &Program) -> Result<Program, String> {
+        let login = &self.session.login;
+        let Err(denied) = program.calls().iter().try_for_each(|call| login.check(&&call.words[..])) else {
+            return Ok(login.limit(program.clone()));
+        };
+        local::note_refusal(self.server, self.connection, "toplevel", login, &denied);
+        Err(format!("NOPERM {}", denied.reason(&login.name)))
     }
 
     /// The row of a command, or the error for one that this port lacks or that has wrong words.
@@ -64,6 +80,9 @@ impl ClientConnection<'_> {
         if spec.has(NO_AUTH) {
             return Ok(());
         }
+        if !self.has_newest_users && self.session.login.is_undecided(&self.server.access) {
+            self.identify(spec, words)?;
+        }
         if self.is_stranger() {
             return Err(access::NO_AUTH.to_owned());
         }
@@ -73,16 +92,7 @@ impl ClientConnection<'_> {
         self.check_identity(spec, words)?;
         let is_ready = self.has_newest_users && self.session.pipeline.failure().is_none();
         if !is_ready && self.needs_newest_users(spec) {
-            let users = self.await_users().map_err(|error| {
-                self.session.pipeline.note(Some(&error));
-                self.server.metrics.requests[spec.command_id].increment();
-                self.error_line(words, &error)
-            })?;
-            let is_there = self.session.login.follow(&users, true);
-            if !is_there || self.is_stranger() {
-                return Err(access::NO_AUTH.to_owned());
-            }
-            self.has_newest_users = true;
+            self.fetch_users(spec, words)?;
         }
         self.check_busy(spec)?;
         spec.check_reserved(self.session.database, &words)?;
@@ -103,6 +113,47 @@ impl ClientConnection<'_> {
             return self.check_ping();
         }
         Ok(())
+    }
+
+    /// Finds out whether the client has to log in, at a node that has not caught up yet.
+    /// Without a leader, it lets the requests pass that grant nothing.
+    #[cold]
+    fn identify(&mut self, spec: &Spec, words: Arguments<'_>) -> Result<(), String> {
+        if self.needs_newest_users(spec) {
+            return self.fetch_users(spec, words);
+        }
+        let access = &self.server.access;
+        let deadline = access.login_deadline();
+        let users = match self.server.node.cluster() {
+            _ if self.session.pipeline.failure().is_some() => None,
+            // It is refused either way, so it may as well wait for the true reason.
+            _ if self.is_stranger() => access.users_for_login(deadline).ok(),
+            Some(cluster) if !cluster.reaches_leader() => None,
+            _ => access.newest_users(deadline).ok(),
+        };
+        match users {
+            Some(users) => self.take_users(&users),
+            None if self.is_stranger() => Err(access::NOT_READY.to_owned()),
+            None => Ok(()),
+        }
+    }
+
+    /// Gets the users from the leader, for the rest of the batch.
+    #[cold]
+    fn fetch_users(&mut self, spec: &Spec, words: Arguments<'_>) -> Result<(), String> {
+        let users = self.await_users().map_err(|error| {
+            self.session.pipeline.note(Some(&error));
+            self.server.metrics.requests[spec.command_id].increment();
+            self.error_line(words, &error)
+        })?;
+        self.take_users(&users)
+    }
+
+    fn take_users(&mut self, users: &Arc<Directory>) -> Result<(), String> {
+        let is_there = self.session.follow_users(self.connection, users, true);
+        self.session.quit |= !is_there;
+        self.has_newest_users = true;
+        if is_there && !self.is_stranger() { Ok(()) } else { Err(access::NO_AUTH.to_owned()) }
     }
 
     /// Refuses `PING` while commands on keys get `LOADING`, because probes rely on that. A Sentinel
@@ -164,7 +215,8 @@ impl ClientConnection<'_> {
     /// changes what belongs to others.
     fn needs_newest_users(&self, spec: &Spec) -> bool {
         match spec.run {
-            Run::Local(Local::Subscribe(_)) => true,
+            Run::Local(Local::Subscribe(_) | Local::Cluster(Cluster::CountKeys | Cluster::GetKeys)) => true,
+            Run::Local(Local::Client(Client::Tracking)) => !self.server.access.knew_users(),
             Run::Local(_) | Run::Plain(_) => {
                 !spec.has(DIAGNOSTIC) && spec.is_in("dangerous") && !self.server.access.knew_users()
             }

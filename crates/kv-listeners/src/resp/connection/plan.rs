@@ -37,6 +37,10 @@ pub(super) struct Planned {
     pub(super) local_bytes: usize,
     /// For those within transactions.
     pub(super) charges: Vec<Charge>,
+    /// Some answers need a [review](super::review).
+    pub(super) needs_review: bool,
+    /// The rights of the user have changed since the programs were permitted.
+    pub(super) has_old_rights: bool,
 }
 
 impl Planned {
@@ -53,6 +57,8 @@ impl Planned {
         self.charges.clear();
         self.encoded = 0;
         self.local_bytes = 0;
+        self.needs_review = false;
+        self.has_old_rights = false;
     }
 
     /// Writes the reply to a request that needs no answer of the node. Before the first request for

@@ -22,7 +22,7 @@ use super::ClientConnection;
 use super::plan::{Planned, Series, Step};
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::local::{self, Context, Replies, Taken};
-use crate::resp::reply::Transaction;
+use crate::resp::reply::{Part, Transaction};
 
 /// What the requests of a series have in common.
 #[derive(Clone, Copy)]
@@ -243,7 +243,9 @@ impl ClientConnection<'_> {
                 let command = self.checked(batch, request, row);
                 self.add_command(Received::new(batch.input().clone(), command), planned);
                 planned.steps.push(step(None));
-                let is_plain = spec.id == spec.command_id && spec.subcommands.is_empty();
+                let needs_review = self.needs_review(spec);
+                planned.needs_review |= needs_review && self.has_reviewed_command(&words);
+                let is_plain = spec.id == spec.command_id && spec.subcommands.is_empty() && !needs_review;
                 self.last_row = (is_plain && !spec.has(BLOCKING)).then_some(row);
                 return Next::Request;
             }
@@ -267,6 +269,8 @@ impl ClientConnection<'_> {
                 match self.session.take_transaction(self.server, self.connection, &self.memory.account) {
                     Ok(Taken { program, parts, mut shown, charge }) => {
                         planned.charges.push(charge);
+                        planned.needs_review |=
+                            parts.iter().filter_map(Part::command).any(|spec| self.needs_review(spec));
                         let is_watched = !program.watched().is_empty();
                         self.note_cross_slot(&program);
                         planned.programs.push(program);

@@ -14,6 +14,7 @@ impl ClientConnection<'_> {
             server: self.server,
             stream: self.stream,
             login: self.session.login.clone(),
+            client: &self.connection.data,
             handshake: self.session.handshake,
             port: self.port,
             peer: self.connection.peer,

@@ -6,12 +6,13 @@ use kv_config::stored::CHANNELS_SETTING;
 use kv_process::runtime::date::unix_time;
 use kv_protocol::command::Error;
 use kv_protocol::secret::random_bytes;
-use kv_store::acl::{DefaultChannels, Denied, User};
+use kv_store::acl::{DefaultChannels, Denied, Directory, User};
 use kv_store::redis::spec::{INTERNAL, MISSING};
 use kv_store::redis::{self, Acl, too_many_arguments};
 
+use super::config::await_settings;
 use super::connections::describe;
-use super::{Context, lower, moved};
+use super::{Context, Session, lower, moved};
 use crate::listener::Connection;
 use crate::resp::access::Login;
 use crate::resp::client::Client;
@@ -99,25 +100,13 @@ fn get_user(context: &mut Context<'_>, words: Arguments<'_>) {
 /// `ACL SETUSER username [rule ...]`
 fn set_user(context: &mut Context<'_>, words: Arguments<'_>) {
     let rules: Vec<Vec<u8>> = words.tail(3).map(<[u8]>::to_vec).collect();
-    let name = words.get(2);
+    if let Err(error) = await_settings(context) {
+        return context.out.error(&error);
+    }
     let channels = DefaultChannels::of_setting(context.server.node.setting(CHANNELS_SETTING));
-    match context.ask_cluster(|server, deadline| {
-        server.access.change_users(deadline, |users| {
-            Ok((Some(users.change(name, &rules, channels, unix_time())?), ()))
-        })
-    }) {
-        Ok((users, ())) => {
-            tracing::info!(
-                target: "kvserver::resp::local::acl",
-                user = %String::from_utf8_lossy(name),
-                by = %by(context),
-                "user changed"
-            );
-            context.server.end_gone(&users, Some(context.connection.id));
-            // Its own next command finds the new rules.
-            context.session.login.follow(&users, true);
-            context.out.ok();
-        }
+    let edit = |users: &Directory| Ok((Some(users.change(words.get(2), &rules, channels, unix_time())?), ()));
+    match change(context, words, edit) {
+        Ok(()) => context.out.ok(),
         Err(error) => fail(context, words, &error),
     }
 }
@@ -125,33 +114,38 @@ fn set_user(context: &mut Context<'_>, words: Arguments<'_>) {
 /// `ACL DELUSER username [username ...]`
 fn delete_users(context: &mut Context<'_>, words: Arguments<'_>) {
     let names: Vec<Vec<u8>> = words.tail(2).map(<[u8]>::to_vec).collect();
-    let removed = context.ask_cluster(|server, deadline| {
-        server.access.change_users(deadline, |users| {
-            let (changed, count) = users.remove(&names, unix_time())?;
-            Ok(((count > 0).then_some(changed), count))
-        })
-    });
-    match removed {
-        Ok((users, count)) => {
-            if count > 0 {
-                tracing::info!(
-                    target: "kvserver::resp::local::acl",
-                    count,
-                    by = %by(context),
-                    "users deleted"
-                );
-            }
-            context.server.end_gone(&users, Some(context.connection.id));
-            // Its reply comes first.
-            context.session.quit |= !context.session.login.follow(&users, true);
-            context.out.count(count as u64);
-        }
+    let edit = |users: &Directory| {
+        let (changed, count) = users.remove(&names, unix_time())?;
+        Ok(((count > 0).then_some(changed), count))
+    };
+    match change(context, words, edit) {
+        Ok(count) => context.out.count(count as u64),
         Err(error) => fail(context, words, &error),
     }
 }
 
-fn by(context: &Context<'_>) -> String {
-    String::from_utf8_lossy(&context.session.login.name).into_owned()
+/// Changes the users, logs that, and ends the connections that lose their rights. If its own is one
+/// of them, the reply comes first.
+fn change<T>(
+    context: &mut Context<'_>,
+    words: Arguments<'_>,
+    edit: impl Fn(&Directory) -> Result<(Option<Directory>, T), String>,
+) -> Result<T, Error> {
+    let Context { server, connection, .. } = *context;
+    connection.data.note_changing_users(true);
+    let result = context.ask_cluster(|server, deadline| server.access.change_users(deadline, edit));
+    context.audit(words, &result);
+    server.revoker.enforce();
+    let is_there = |session: &mut Session| session.follow_users(connection, &server.access.users(), false);
+    // The second look finds a change that the revoker has skipped meanwhile.
+    let stays = is_there(context.session) && {
+        connection.data.note_changing_users(false);
+        is_there(context.session)
+    };
+    if !stays {
+        context.end_after_reply();
+    }
+    result.map(|(_, value)| value)
 }
 
 /// `ACL GENPASS [bits]`
@@ -211,6 +205,7 @@ fn log(context: &mut Context<'_>, words: Arguments<'_>) {
         2 => Ok(10),
         _ if lower(words, 2) == "reset" => {
             denials.clear();
+            context.audit(words, &Ok(()));
             return context.out.ok();
         }
         _ => super::integer(words.get(2)),

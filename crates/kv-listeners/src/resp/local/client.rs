@@ -13,7 +13,7 @@ use kv_store::redis::Client as Subcommand;
 use super::connections::describe;
 use super::{Context, Replies, Session, lower, role, tracking};
 use crate::listener::Connection;
-use crate::resp::access::Login;
+use crate::resp::access::{Login, NOT_READY, Rejection};
 use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::Version;
@@ -28,37 +28,49 @@ const BAD_NAME: &str = "ERR Client names cannot contain spaces, newlines or spec
 
 /// `AUTH password` and `AUTH user password`.
 pub(super) fn auth(context: &mut Context<'_>, words: Arguments<'_>) {
-    let (name, password): (&[u8], _) = match words.len() {
-        2 if context.server.access.users().default_user().takes_any_password() => {
-            return context.out.error(NO_PASSWORD);
-        }
-        2 => (DEFAULT, words.get(1)),
-        3 => (words.get(1), words.get(2)),
+    let (name, password) = match words.len() {
+        2 => (None, words.get(1)),
+        3 => (Some(words.get(1)), words.get(2)),
         _ => return context.out.error("ERR syntax error"),
     };
-    if log_in(context, name, password) { context.out.ok() } else { context.out.error(WRONG_PASSWORD) }
+    match log_in(context, name, password) {
+        Ok(()) => context.out.ok(),
+        Err(error) => context.out.error(&error),
+    }
 }
 
-/// Lets the client act for a user. False if the password is wrong: then the client stays who it
-/// was.
-fn log_in(context: &mut Context<'_>, name: &[u8], password: &[u8]) -> bool {
-    match Login::find(&context.server.access, &mut context.session.pipeline, name, password) {
-        Some(login) => {
+/// Lets the client act for a user. After an error the client stays who it was.
+fn log_in(context: &mut Context<'_>, name: Option<&[u8]>, password: &[u8]) -> Result<(), String> {
+    let access = &context.server.access;
+    match Login::find(access, &mut context.session.pipeline, name, password) {
+        Ok(login) => {
             context.connection.data.note_login(&login);
             context.session.login = login;
-            true
+            // The new user may lack the right to what the connection has begun.
+            if context.session.login.is_revoked(&access.users(), || context.connection.data.lasting()) {
+                context.end_after_reply();
+            }
+            Ok(())
         }
-        None => {
-            context.server.metrics.wrong_passwords.increment();
-            context.note_denial("auth", b"AUTH", name);
-            tracing::info!(
-                target: "kvserver::resp::local::client",
-                peer = %context.connection.peer,
-                "wrong password"
-            );
-            false
+        Err(Rejection::NoPassword) => Err(NO_PASSWORD.to_owned()),
+        Err(Rejection::WrongPassword) => {
+            note_wrong_password(context, name);
+            Err(WRONG_PASSWORD.to_owned())
+        }
+        Err(Rejection::Undecided(error)) => {
+            // A right guess would have got OK, so a wrong one leaves its trace.
+            if access.knew_users() {
+                note_wrong_password(context, name);
+            }
+            Err(error)
         }
     }
+}
+
+fn note_wrong_password(context: &Context<'_>, name: Option<&[u8]>) {
+    context.server.metrics.wrong_passwords.increment();
+    context.note_denial("auth", b"AUTH", name.unwrap_or(DEFAULT));
+    tracing::info!(target: "kvserver::resp::local::client", peer = %context.connection.peer, "wrong password");
 }
 
 pub(super) fn quit(context: &mut Context<'_>) {
@@ -138,8 +150,8 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
             let option = lower(words, next);
             let left = words.len() - next - 1;
             if option == "auth" && left >= 2 {
-                if !log_in(context, words.get(next + 1), words.get(next + 2)) {
-                    return context.out.error(WRONG_PASSWORD);
+                if let Err(error) = log_in(context, Some(words.get(next + 1)), words.get(next + 2)) {
+                    return context.out.error(&error);
                 }
                 next += 3;
             } else if option == "setname" && left >= 1 {
@@ -154,7 +166,8 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
         }
     }
     if context.session.login.is_stranger() {
-        return context.out.error(HELLO_FIRST);
+        let is_undecided = context.session.login.is_undecided(&context.server.access);
+        return context.out.error(if is_undecided { NOT_READY } else { HELLO_FIRST });
     }
     context.session.version = version;
     context.connection.data.shown.lock(|shown| shown.resp3 = version == Version::Three);

@@ -10,6 +10,7 @@ use kv_node::shards::Port;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_protocol::command::glob::Matcher;
 use kv_protocol::command::program::DATABASES;
+use kv_protocol::command::{Error, Refusal};
 use kv_store::redis::{Config, wrong_arguments};
 
 use super::{Context, integer, lower};
@@ -45,7 +46,7 @@ pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Argum
     match subcommand {
         Config::Get => get(context, words),
         Config::Set if !words.len().is_multiple_of(2) => context.fail(wrong_arguments("config|set")),
-        Config::Set => match set(context, words) {
+        Config::Set => match await_settings(context).and_then(|()| set(context, words)) {
             Ok(()) => context.out.ok(),
             Err(error) => context.out.error(&error),
         },
@@ -119,11 +120,32 @@ fn files(server: &ServerState) -> Vec<(&'static str, String)> {
     files
 }
 
+/// Waits until a node that starts has applied the settings that are kept with the data.
+pub(super) fn await_settings(context: &mut Context<'_>) -> Result<(), String> {
+    let server = context.server;
+    let Some(cluster) = server.node.cluster().filter(|_| !server.access.knew_users()) else { return Ok(()) };
+    let applied = context.ask_cluster(|_, deadline| cluster.state_now(deadline).map(drop));
+    applied.map_err(|_| reply::error_text(&Error::refused(Refusal::Starting)))
+}
+
 fn get(context: &mut Context<'_>, words: Arguments<'_>) {
     let patterns: Vec<Vec<u8>> = words.tail(2).map(<[u8]>::to_ascii_lowercase).collect();
-    let mut chosen = all(context);
     let mut matcher = Matcher::default();
-    chosen.retain(|(name, _)| patterns.iter().any(|pattern| matcher.matches(pattern, name.as_bytes())));
+    let mut is_asked = |name: &str| patterns.iter().any(|pattern| matcher.matches(pattern, name.as_bytes()));
+    let mut stored = stored::ROWS.iter().flat_map(|row| row.names).chain(&[
+        MEMORY,
+        POLICY_SETTING,
+        EVENTS_SETTING,
+        CHANNELS_SETTING,
+    ]);
+    if !context.server.access.knew_users()
+        && stored.any(|name| is_asked(name))
+        && let Err(error) = await_settings(context)
+    {
+        return context.out.error(&error);
+    }
+    let mut chosen = all(context);
+    chosen.retain(|(name, _)| is_asked(name));
     context.out.map(chosen.len(), context.session.version);
     for (name, value) in chosen {
         context.out.bulk(name.as_bytes());
@@ -182,7 +204,9 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
         };
         changes.extend(value.map(|value| (kept_as, value)));
     }
-    keep(context, changes)?;
+    let kept = keep(context, changes);
+    context.audit(words, &kept);
+    kept.map_err(|error| reply::error_text(&error))?;
     if let (Some(file), Some(new)) = (&context.server.rdb_file, save_points) {
         file.save_points.lock(|own| *own = new);
     }
@@ -196,14 +220,12 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
 }
 
 /// Changes settings on all nodes if they can be kept with the data, and else on this one.
-fn keep(context: &mut Context<'_>, changes: Vec<(&str, i64)>) -> Result<(), String> {
+fn keep(context: &mut Context<'_>, changes: Vec<(&str, i64)>) -> Result<(), Error> {
     if changes.is_empty() {
         return Ok(());
     }
     let server = context.server;
-    let is_kept = context
-        .ask_cluster(|server, deadline| server.node.keep_settings(&changes, deadline))
-        .map_err(|error| reply::error_text(&error))?;
+    let is_kept = context.ask_cluster(|server, deadline| server.node.keep_settings(&changes, deadline))?;
     if is_kept {
         server.follow_settings();
     } else {

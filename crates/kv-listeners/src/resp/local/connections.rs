@@ -237,7 +237,9 @@ impl Question {
             return Ok(answers);
         }
         let nodes: BTreeSet<u64> = foreign.into_iter().filter_map(client_ids::node).collect();
-        for (node, answer) in server.other_nodes.ask_all(|id| nodes.is_empty() || nodes.contains(&id), words)
+        let deadline = time::now() + server.timeouts.request();
+        for (node, answer) in
+            server.other_nodes.ask_all(|id| nodes.is_empty() || nodes.contains(&id), words, deadline)
         {
             match answer {
                 Ok(ClientsResponse { count: 0, .. }) => {}

@@ -129,6 +129,7 @@ fn clients_section(source: &Source<'_>, put: Put<'_>) {
     let mut keys = BTreeSet::new();
     keys.extend(turn::paced(connections.iter().flat_map(|it| it.data.awaited_keys())));
     put("total_blocking_keys", &keys.len());
+    put("sentinel_clients_present", &u8::from(sentinel::mark::has_clients(source.server)));
 }
 
 fn memory_section(source: &Source<'_>, put: Put<'_>) {

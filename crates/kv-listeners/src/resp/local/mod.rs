@@ -37,6 +37,8 @@ use std::time::Instant;
 use kv_node::forward::reads::LocalReads;
 use kv_protocol::command::events::Topic;
 use kv_protocol::command::{Error, ReadMode};
+use kv_store::acl::Directory;
+use kv_store::redis::audit::{Actor, Outcome};
 use kv_store::redis::{Client as Subcommand, ErrorReply, Local, Run, Spec, Words};
 
 use super::access::Login;
@@ -48,6 +50,7 @@ use super::ports::PortKind;
 use super::push::tracking::Tracking;
 use super::rdb_file::Save;
 use super::replication::Handshake;
+use super::sentinel_clients::Presence;
 use super::state::ServerState;
 use crate::listener::Connection;
 
@@ -133,6 +136,8 @@ pub(super) struct Session {
     pub(super) watched: transaction::Watching,
     pub(super) pipeline: Pipeline,
     pub(super) handshake: Handshake,
+    /// There since it has asked for the master.
+    as_sentinel_client: Option<Presence>,
 }
 
 impl Session {
@@ -160,7 +165,21 @@ impl Session {
             watched: transaction::Watching::default(),
             pipeline: Pipeline::Ready,
             handshake: Handshake::default(),
+            as_sentinel_client: None,
         }
+    }
+
+    /// Takes over newer users, see [`Login::follow`]. False if they end the connection.
+    pub(super) fn follow_users(
+        &mut self,
+        connection: &Connection<Client>,
+        users: &Arc<Directory>,
+        is_current: bool,
+    ) -> bool {
+        let is_there = !self.login.is_revoked(users, || connection.data.lasting())
+            && self.login.follow(users, is_current);
+        connection.data.note_login(&self.login);
+        is_there
     }
 
     /// Notes that the client may have learnt of entries that this node has not applied.
@@ -213,6 +232,19 @@ impl Context<'_> {
     /// Whether the client is at a strict Sentinel port.
     fn is_sentinel(&self) -> bool {
         self.server.ports.identity(self.connection.local.port()) == Some(PortKind::Sentinel)
+    }
+
+    /// Adds the command to the audit trail, unless it has had no effect.
+    fn audit<T>(&self, words: Arguments<'_>, result: &Result<T, Error>) {
+        let actor = Actor { user: &self.session.login.name, address: &self.connection.peer };
+        Outcome::of(result).into_iter().for_each(|it| actor.log(self.session.database, &words, it));
+    }
+
+    /// Ends the connection after the reply, and its pushes at once.
+    fn end_after_reply(&mut self) {
+        self.server.monitors.remove(self.connection.id);
+        self.session.end_pushes(self.server, self.connection);
+        self.session.quit = true;
     }
 
     fn fail(&mut self, failure: ErrorReply) {

@@ -5,10 +5,10 @@
 //! so without that port no replicas are listed.
 
 pub(in crate::resp) mod commands;
+pub(in crate::resp) mod mark;
 pub(in crate::resp) mod watch;
 
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
 
 use fiber_runtime::time;
 use kv_protocol::command::{Health, NodeStatus, Reply};
@@ -47,8 +47,9 @@ pub(super) fn sentinel(context: &mut Context<'_>, subcommand: Sentinel, words: A
         return out.error(&error_text(&not_replicated()));
     };
     let is_known = !master.nodes.is_empty() && (words.len() == 2 || words.get(2) == master.name.as_bytes());
-    // Relaxed: no other data depends on it.
-    server.is_sentinel.fetch_or(is_known && subcommand != Sentinel::MyId, Ordering::Relaxed);
+    if is_known && subcommand != Sentinel::MyId {
+        context.session.as_sentinel_client = Some(server.sentinel_clients.note_question());
+    }
     match subcommand {
         Sentinel::MyId => out.bulk(node_name(master.status.id).as_bytes()),
         Sentinel::Address if !is_known || !master.has_address || master.health.is_cut_off => {

@@ -15,6 +15,7 @@ use kv_store::keyspace::apply_events::ApplyEvent;
 use super::blocked::Blocked;
 use super::burst::Burst;
 use super::registration::Registration;
+use super::revoker::Revoker;
 use super::subscriptions::Subscriptions;
 use super::tracking::TrackingTable;
 use crate::api::NodeApi;
@@ -34,36 +35,17 @@ const LAG_WAIT: (Duration, Duration) = (Duration::from_millis(1500), Duration::f
 const NOT_CURRENT: &str = "the log of this node is not current";
 
 pub(in crate::resp) struct Delivery {
-    node: Arc<NodeApi>,
-    listener: Arc<Listener<Client>>,
-    stop: Arc<Stop>,
-    blocked: Arc<Blocked>,
-    subscriptions: Arc<Subscriptions>,
-    own: Arc<Registration>,
-    tracking_table: Arc<TrackingTable>,
+    pub(in crate::resp) node: Arc<NodeApi>,
+    pub(in crate::resp) listener: Arc<Listener<Client>>,
+    pub(in crate::resp) stop: Arc<Stop>,
+    pub(in crate::resp) blocked: Arc<Blocked>,
+    pub(in crate::resp) subscriptions: Arc<Subscriptions>,
+    pub(in crate::resp) own: Arc<Registration>,
+    pub(in crate::resp) tracking_table: Arc<TrackingTable>,
+    pub(in crate::resp) revoker: Arc<Revoker>,
 }
 
 impl Delivery {
-    pub(in crate::resp) fn new(
-        node: &Arc<NodeApi>,
-        listener: &Arc<Listener<Client>>,
-        stop: &Arc<Stop>,
-        blocked: &Arc<Blocked>,
-        subscriptions: &Arc<Subscriptions>,
-        own: &Arc<Registration>,
-        tracking_table: &Arc<TrackingTable>,
-    ) -> Arc<Delivery> {
-        Arc::new(Delivery {
-            node: Arc::clone(node),
-            listener: Arc::clone(listener),
-            stop: Arc::clone(stop),
-            blocked: Arc::clone(blocked),
-            subscriptions: Arc::clone(subscriptions),
-            own: Arc::clone(own),
-            tracking_table: Arc::clone(tracking_table),
-        })
-    }
-
     pub(in crate::resp) fn start(self: &Arc<Self>) {
         // With few workers this is the worker of apply, which then wakes no thread.
         let builder = FiberBuilder::new().name("deliver-notices").worker(client_workers().start);
@@ -111,6 +93,7 @@ impl Delivery {
 
     /// Delivers events of the shard of `registration`.
     pub(in crate::resp) fn deliver(&self, registration: &Registration, apply_events: Vec<(u64, ApplyEvent)>) {
+        self.revoker.enforce();
         let mut changed = BTreeMap::new();
         let mut events = None;
         let mut burst = Burst::default();

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! The `registrar` keeps a `registration` of such clients at each leader. A `request` follows one
-//! blocking command there, and becomes one of the `orphans` if its client leaves.
+//! blocking command there, and becomes one of the `orphans` if its client leaves. A new leader asks
+//! for the subscribers in a `roll_call`. The `revoker` ends the clients that lose their rights.
 //!
 //! # A blocked client: `BLPOP jobs 0`
 //! 1. The command is executed as a write. If the list is empty, the executor notes the client's
@@ -36,5 +37,7 @@ pub(super) mod registrar;
 pub(super) mod registration;
 pub(super) mod relay;
 pub(super) mod request;
+pub(super) mod revoker;
+pub(super) mod roll_call;
 pub(super) mod subscriptions;
 pub(super) mod tracking;

@@ -117,8 +117,41 @@ impl Subscriptions {
         self.0.lock(|table| table.names[topic as usize].len())
     }
 
-    pub(in crate::resp) fn has_channel(&self, name: &[u8]) -> bool {
-        self.0.lock(|table| table.names[Topic::Channel as usize].contains_key(name))
+    /// How many clients of this node subscribe to a name.
+    pub(in crate::resp) fn count(&self, topic: Topic, name: &[u8]) -> usize {
+        self.0.lock(|table| table.names[topic as usize].get(name).map_or(0, BTreeMap::len))
+    }
+
+    /// Returns the names that have subscribers here, and match `pattern` if there is one.
+    pub(in crate::resp) fn names(&self, topic: Topic, pattern: Option<&Bytes>) -> Vec<Bytes> {
+        let mut names: Vec<Bytes> =
+            self.0.lock(|table| table.names[topic as usize].keys().cloned().collect());
+        let mut matcher = Matcher::default();
+        names.retain(|name| pattern.is_none_or(|pattern| matcher.matches(pattern, name)));
+        names
+    }
+
+    /// Returns the patterns with subscribers that match a channel.
+    fn patterns_of(&self, channel: &[u8]) -> impl Iterator<Item = Bytes> {
+        let mut matcher = Matcher::default();
+        self.names(Topic::Pattern, None).into_iter().filter(move |pattern| matcher.matches(pattern, channel))
+    }
+
+    /// How many subscriptions of this node match a channel that is not sharded.
+    pub(in crate::resp) fn receivers(&self, channel: &[u8]) -> usize {
+        let by_pattern: usize = self.patterns_of(channel).map(|it| self.count(Topic::Pattern, &it)).sum();
+        by_pattern + self.count(Topic::Channel, channel)
+    }
+
+    /// Whether a subscriber would get a message that this node publishes as a Sentinel.
+    pub(in crate::resp) fn hears_sentinel(&self, channel: &'static str) -> bool {
+        let patterns = self.patterns_of(channel.as_bytes()).map(|pattern| (Topic::Pattern, pattern));
+        patterns.chain([(Topic::Channel, channel.into())]).any(|(topic, name)| {
+            self.0.lock(|table| {
+                let mut all = table.names[topic as usize].get(&name).into_iter().flat_map(BTreeMap::values);
+                all.any(|subscription| subscription.gets(OF_SENTINEL, channel.as_bytes()))
+            })
+        })
     }
 
     pub(in crate::resp) fn is_empty(&self) -> bool {
@@ -196,10 +229,7 @@ impl Subscriptions {
             );
         }
         self.send(entry, channel, (Topic::Channel, channel), &[b"message", channel, payload], burst);
-        let patterns: Vec<Bytes> =
-            self.0.lock(|table| table.names[Topic::Pattern as usize].keys().cloned().collect());
-        let mut matcher = Matcher::default();
-        for pattern in patterns.iter().filter(|pattern| matcher.matches(pattern, channel)) {
+        for ref pattern in self.patterns_of(channel) {
             self.send(
                 entry,
                 channel,

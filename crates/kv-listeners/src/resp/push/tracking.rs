@@ -16,6 +16,9 @@ use smallvec::SmallVec;
 use super::queue::PushQueues;
 use super::redirects::{Receiver, Redirects};
 use crate::api::NodeApi;
+use crate::listener::Listener;
+use crate::resp::access::Access;
+use crate::resp::client::Client;
 use crate::resp::settings::{Setting, Settings};
 
 /// About the memory of a key beside its bytes, and of one of its readers.
@@ -27,7 +30,7 @@ const READER_BYTES: usize = 16;
 pub(in crate::resp) struct Tracking {
     /// The connection that gets the invalidations in place of this one.
     pub(in crate::resp) redirect: Option<Receiver>,
-    /// With `BCAST`: all changes of keys with these prefixes are reported, read or not.
+    /// With `BCAST`: all changes of readable keys with these prefixes are reported.
     pub(in crate::resp) prefixes: Option<BTreeSet<Bytes>>,
     /// The length of the prefixes together.
     pub(in crate::resp) prefix_bytes: usize,
@@ -52,6 +55,8 @@ pub(in crate::resp) struct TrackingTable {
     node: Arc<NodeApi>,
     settings: Arc<Settings>,
     budget: Arc<Budget>,
+    access: Arc<Access>,
+    listener: Arc<Listener<Client>>,
     push_queues: Arc<PushQueues>,
     redirects: Arc<Redirects>,
     table: Spin<Table>,
@@ -62,6 +67,8 @@ impl TrackingTable {
         node: &Arc<NodeApi>,
         settings: &Arc<Settings>,
         budget: &Arc<Budget>,
+        access: &Arc<Access>,
+        listener: &Arc<Listener<Client>>,
         push_queues: &Arc<PushQueues>,
         redirects: &Arc<Redirects>,
     ) -> Arc<TrackingTable> {
@@ -69,6 +76,8 @@ impl TrackingTable {
             node: Arc::clone(node),
             settings: Arc::clone(settings),
             budget: Arc::clone(budget),
+            access: Arc::clone(access),
+            listener: Arc::clone(listener),
             push_queues: Arc::clone(push_queues),
             redirects: Arc::clone(redirects),
             table: Spin::default(),
@@ -137,11 +146,18 @@ impl TrackingTable {
             let reads = |reader: &u64| !self.table.lock(|table| table.broadcasts.contains_key(reader));
             readers.into_iter().filter(reads).for_each(|reader| self.send_invalidation(reader, &[key]));
         }
+        let mut users = None;
         for (connection, tracking) in self.table.lock(|table| table.broadcasts.clone()) {
             for prefix in tracking.prefixes.iter().flatten() {
                 let all = keys.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(prefix));
-                let own: Vec<&Bytes> =
+                let mut own: Vec<&Bytes> =
                     all.filter(|(_, author)| **author != connection).map(|(key, _)| key).collect();
+                if own.is_empty() {
+                    continue;
+                }
+                let Some(login) = self.listener.get(connection).and_then(|it| it.data.login()) else { break };
+                let user = login.user(users.get_or_insert_with(|| self.access.users()));
+                own.retain(|key| user.is_free() || user.may_read(key));
                 if !own.is_empty() {
                     self.send_invalidation(connection, &own);
                 }

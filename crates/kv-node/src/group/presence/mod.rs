@@ -131,7 +131,14 @@ impl BlockedClients {
     fn open(&mut self, write_batch: &mut WriteBatch<'_>, words: Words<'_>) -> redis::Result {
         let node = NodeId(number(words, 2)?);
         let base = (words.len() > 4).then(|| number(words, 4)).transpose()?;
-        self.end_registration(write_batch, number(words, 3)?);
+        let former = number(words, 3)?;
+        if self.registrations.has(former)
+            && let Some(subscriber_counts) = write_batch.subscriber_counts_mut()
+        {
+            // The node reports its subscribers again in later requests.
+            subscriber_counts.unsettle();
+        }
+        self.end_registration(write_batch, former);
         let registration = self.registrations.open(node, base);
         let mut parts = vec![integer(registration), integer(write_batch.seen_revision())];
         if self.registrations.keeps_replies(registration) {

@@ -80,6 +80,11 @@ impl WriteBatch<'_> {
         self.following = Following::Applying;
         self.has_changed_records = true;
     }
+
+    /// Whether the commands are those of the source, whose replies no client gets.
+    pub(crate) fn obeys_source(&self) -> bool {
+        matches!(self.following, Following::Applying)
+    }
 }
 
 impl Pin {

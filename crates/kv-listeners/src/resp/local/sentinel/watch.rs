@@ -1,24 +1,19 @@
 //! The master that this node names as a Sentinel. It follows the leader, but only when the former
 //! master [holds](crate::resp::hold) the writes of its clients.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fiber_runtime::time;
 use kv_node::peers::broadcast::Heard;
 use kv_protocol::command::events::Message;
 
+use super::mark::{self, SWITCH_CHANNEL};
 use crate::api::Cluster;
 use crate::resp::hold::{BEGIN_TIME, HOLD};
 use crate::resp::local::layout::Endpoint;
 use crate::resp::push::burst::Burst;
 use crate::resp::push::subscriptions::OF_SENTINEL;
 use crate::resp::state::ServerState;
-
-/// The setting which records that a client has asked any node for the master.
-const IN_USE: &str = "sentinel";
-
-const SWITCH_CHANNEL: &str = "+switch-master";
 
 /// Pause between two looks at the leader, with clients and without.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -30,12 +25,6 @@ const GRACE: Duration = Duration::from_secs(3);
 /// How long a question waits for a leader. There is none for a moment during each transfer.
 const TRANSFER_TIME: Duration = Duration::from_millis(200);
 
-/// Whether the cluster has Sentinel clients.
-pub(in crate::resp) fn is_in_use(server: &ServerState) -> bool {
-    // A node can be cut off before it has applied the setting.
-    server.is_sentinel.load(Ordering::Relaxed) || server.node.setting(IN_USE).is_some()
-}
-
 /// Returns the master for a client that asks: the leader, or else the last one that was known.
 pub(super) fn master(server: &ServerState) -> Option<u64> {
     let cluster = server.node.cluster()?;
@@ -46,38 +35,38 @@ pub(super) fn master(server: &ServerState) -> Option<u64> {
     follow_leader(server, cluster)
 }
 
-/// Follows the leader until the server stops. If the cluster has Sentinel clients, a node that is
-/// cut off closes its connections once, because only that makes them ask again.
+/// Follows the leader until the server stops. A node that is cut off closes the connections that
+/// may be those of Sentinel clients once, because only that makes them ask again.
 pub(in crate::resp) fn act_as_sentinel(server: &ServerState) {
     let node = &server.node;
     let Some(cluster) = node.cluster() else { return };
     let mut has_closed = false;
     let mut led_at = time::now();
+    let mut next_check = led_at;
     while !server.listener.is_stopping() {
+        mark::observe(server);
         if cluster.leader().is_some() {
             follow_leader(server, cluster);
-            if is_in_use(server) && node.has_types() && node.setting(IN_USE).is_none() {
-                // After an error the next round tries again.
-                let _ = node.keep_settings(&[(IN_USE, 1)], time::now() + server.timeouts.request());
-            }
+            mark::update(server, &mut next_check);
             has_closed = false;
             led_at = time::now();
         } else if !has_closed
             && time::now() >= led_at + GRACE + node.round_trip() * 12
-            && is_in_use(server)
+            && server.listener.list().first().is_some_and(|oldest| mark::may_be_client(server, oldest.id))
             && node.health().is_cut_off
         {
             tracing::warn!(
                 target: "kvserver::resp::local::sentinel::watch",
                 "this node is cut off, and closes its connections so that Sentinel clients ask again"
             );
-            server.listener.list().iter().for_each(|connection| connection.kill());
+            let connections = server.listener.list();
+            connections.iter().filter(|it| mark::may_be_client(server, it.id)).for_each(|it| it.kill());
             has_closed = true;
         }
         // A node that notices a new leader late would cause a second hold. One that misses its
         // first leader would not announce the next one.
         let has_master = server.master.lock().is_some();
-        let is_idle = has_master && server.listener.len() == 0 && !is_in_use(server);
+        let is_idle = has_master && server.listener.len() == 0 && !mark::has_clients(server);
         server.listener.pause(if is_idle { IDLE_PERIOD } else { PERIOD });
     }
 }
@@ -100,12 +89,10 @@ fn follow_leader(server: &ServerState, cluster: &dyn Cluster) -> Option<u64> {
 /// leader: the name of an earlier one would make clients leave a node that holds nothing.
 fn hold_former_masters(server: &ServerState, cluster: &dyn Cluster, former: u64, mut leader: u64) -> u64 {
     let deadline = time::now() + server.timeouts.request();
-    // The first client may have asked another node, which has not stored the setting yet.
-    let has_subscriber = server.subscriptions.has_channel(SWITCH_CHANNEL.as_bytes());
     let mut replaced = vec![former];
     loop {
         for id in replaced.iter().rev().filter(|id| **id != leader) {
-            while (has_subscriber || is_in_use(server)) && time::now() < deadline {
+            while mark::has_clients(server) && time::now() < deadline {
                 let Some(1..) = hold_writes_at(server, *id) else { break };
             }
         }
