@@ -2,12 +2,14 @@
 
 use std::fmt;
 use std::io::{self, Write as _};
+use std::net::Shutdown;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::net::TcpStream;
 use fiber_runtime::time;
 
+use crate::draw::pick;
 use crate::machine::{Life, Machine};
 use crate::trace;
 
@@ -16,6 +18,9 @@ const CALL_TIME: Duration = Duration::from_secs(30);
 
 /// The time after which a connection to a dead machine is noticed, as by TCP keepalive.
 const KEEPALIVE: Duration = Duration::from_millis(500);
+
+/// The right logins of a [locked](crate::cluster::Cluster::lock) cluster.
+const LOGINS: [&str; 3] = ["AUTH admin", "AUTH default admin", "AUTH app pw"];
 
 /// A reply or a push. Maps and sets are arrays, and all kinds of strings and doubles are text.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,6 +47,8 @@ pub(crate) struct Client {
     name: String,
     stream: TcpStream,
     input: Vec<u8>,
+    /// The next reply is that to its login.
+    is_logging_in: bool,
 }
 
 impl Client {
@@ -49,12 +56,31 @@ impl Client {
         Client::connect_to(machine, machine.resp_address().port())
     }
 
+    /// Logs in if the machine [needs that](Machine::needs_login), without waiting for the reply.
     pub(crate) fn connect_to(machine: &Arc<Machine>, port: u16) -> Option<Client> {
+        let mut client = Client::stranger(machine, port)?;
+        if machine.needs_login() {
+            client.send(pick(&LOGINS));
+            client.is_logging_in = true;
+        }
+        Some(client)
+    }
+
+    /// Connects without a login.
+    pub(crate) fn stranger(machine: &Arc<Machine>, port: u16) -> Option<Client> {
         let stream =
             TcpStream::connect_timeout(&(machine.host.ip(), port).into(), Duration::from_millis(100)).ok()?;
         stream.set_write_timeout(Some(CALL_TIME)).ok()?;
         let name = format!("{machine}:{}", stream.local_addr().ok()?.port());
-        Some(Client { machine: Arc::clone(machine), life: machine.life(), name, stream, input: Vec::new() })
+        let life = machine.life();
+        Some(Client {
+            machine: Arc::clone(machine),
+            life,
+            name,
+            stream,
+            input: Vec::new(),
+            is_logging_in: false,
+        })
     }
 
     /// Sends commands in one write, one for each line. See [`words`]. If that fails, so does a
@@ -83,7 +109,17 @@ impl Client {
                 let length = self.input.len() - rest.len();
                 trace::note_received(self.input.drain(..length).as_slice());
                 tracing::trace!(client = %self.name, ?value, "reply");
-                return Ok(value);
+                if !std::mem::take(&mut self.is_logging_in) {
+                    return Ok(value);
+                } else if value.error_code().is_none() {
+                    continue;
+                }
+                assert!(value.is_unavailable(), "{self} has a right password, and gets {value:?}");
+                tracing::debug!("a login is postponed");
+                // As a library does, it gives up the connection.
+                let _ = self.stream.shutdown(Shutdown::Both);
+                self.input.clear();
+                return Err(Silence::Closed);
             }
             let is_dead = !self.life.is_alive();
             let is_last = is_dead || time::now() >= deadline;

@@ -99,10 +99,26 @@ impl Cluster {
         shard
     }
 
+    /// Gives `default` a password, and makes the user `app`. New clients log in from now on.
+    pub(crate) fn lock(&self) {
+        let mut admin = self.leader(0).connect();
+        for rules in ["app on >pw ~* &* +@all", "default >admin"] {
+            assert_eq!(admin.call(&format!("ACL SETUSER {rules}")).text(), "OK");
+        }
+        for machine in self.machines() {
+            let is_locked = || machine.connect().call("PING").error_code() == Some("NOAUTH");
+            within(SETTLE_TIME, || is_locked().then_some(()).ok_or(format!("{machine} needs no password")));
+            machine.require_login();
+        }
+    }
+
     fn new_machine(&self, shard: usize) -> Arc<Machine> {
         let id = self.machines().iter().filter(|other| other.shard == shard).count();
         let machine = Arc::new(Machine::new(shard, id as u64));
         self.set_latency(&machine, &self.layout.latency);
+        if self.machines().first().is_some_and(|first| first.needs_login()) {
+            machine.require_login();
+        }
         self.machines.lock(|machines| machines.push(Arc::clone(&machine)));
         machine
     }

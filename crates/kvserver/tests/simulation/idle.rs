@@ -32,6 +32,17 @@ const CLIENT_GAUGES: [&str; 15] = [
     "kv_budget_bytes{part=\"notices\"}",
 ];
 
+/// Checks that a healthy cluster forgets the Sentinel clients that have left.
+#[allow(dead_code, reason = "two test programs share the module")]
+pub(crate) fn check_sentinel_mark(cluster: &Cluster) {
+    for member in (0..cluster.layout.shards).flat_map(|shard| cluster.members(shard)) {
+        within(SETTLE_TIME, || {
+            let is_over = member.connect().call("INFO clients").text().contains("sentinel_clients_present:0");
+            is_over.then_some(()).ok_or(format!("{member} still reports Sentinel clients"))
+        });
+    }
+}
+
 /// Checks a healthy cluster whose clients have left: the members reach the same state, and nothing
 /// of a client is left over.
 pub(crate) fn check_idle(cluster: &Cluster) {

@@ -27,6 +27,7 @@ pub(crate) struct Machine {
     disk: Spin<SimDisk>,
     life: Spin<Arc<Life>>,
     is_member: Spin<bool>,
+    needs_login: Spin<bool>,
 }
 
 /// One process of a node. Invariants ask it what has happened to the node of a connection.
@@ -116,6 +117,7 @@ impl Machine {
             disk: Spin::new(SimDisk::new(random_u64())),
             life: Spin::default(),
             is_member: Spin::new(true),
+            needs_login: Spin::default(),
         };
         machine.life().die();
         machine.repair_disk();
@@ -214,6 +216,15 @@ impl Machine {
 
     pub(crate) fn set_member(&self, new: bool) {
         self.is_member.lock(|is_member| *is_member = new);
+    }
+
+    /// Whether its cluster has passwords.
+    pub(crate) fn needs_login(&self) -> bool {
+        self.needs_login.lock(|needs| *needs)
+    }
+
+    pub(crate) fn require_login(&self) {
+        self.needs_login.lock(|needs| *needs = true);
     }
 
     pub(crate) fn life(&self) -> Arc<Life> {

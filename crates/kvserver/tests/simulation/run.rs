@@ -18,7 +18,7 @@ use crate::faults::Victims;
 use crate::pace::Size;
 use crate::simulate::{SETTLE_TIME, concurrently, simulate, within};
 use crate::trace::{self, Trace};
-use crate::workloads::{WORKLOADS, histories, libraries, migration, moments};
+use crate::workloads::{WORKLOADS, histories, libraries, logins, migration, moments};
 use crate::{faults, idle, invariants, maintenance, mishaps, progress, traffic, turns};
 
 /// All keys have one of these hash tags, so workloads share slots, and each move concerns several.
@@ -31,6 +31,7 @@ const CALM_TIME: Duration = Duration::from_secs(2);
 const SLACK: Duration = Duration::from_secs(10);
 
 /// The period, in seeds, with which each workload of migration runs if the cluster has one shard.
+/// Two other seeds of a period have passwords.
 const MIGRATION_PERIOD: u64 = 8;
 
 /// The period, in seeds, of runs that write an archive and restore moments from it.
@@ -107,6 +108,10 @@ pub(crate) fn run(seed: u64) -> Trace {
             (1, 1) => chosen = vec![("follower", migration::follow_master)],
             (1, 5) => chosen = vec![("histories", histories::run)],
             (1, 2) => chosen.push(("replica", migration::serve_replica)),
+            (_, 0 | 6) => {
+                run.cluster.lock();
+                chosen.push(("logins", logins::run));
+            }
             _ => {}
         }
         if run.cluster.layout.archives {
@@ -151,6 +156,7 @@ pub(crate) fn run_libraries(seed: u64) -> Trace {
             1 => progress::demand(&run),
             _ => libraries::run(&run, is_planned),
         });
+        idle::check_sentinel_mark(&run.cluster);
     })
 }
 

@@ -1,5 +1,6 @@
 //! After the faults, every voter leads in turn, and serves a client at each node: a write, a write
-//! without an effect, a read, a blocking pop and a subscription.
+//! without an effect, a read, a blocking pop and a subscription. Each counts the subscribers of the
+//! leader before it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use crate::client::{Client, Value};
 use crate::cluster::Cluster;
 use crate::machine::Machine;
 use crate::simulate::{SETTLE_TIME, concurrently, within};
+use crate::trace;
 
 /// Time for a blocking command to reach the leader.
 const BLOCK_TIME: Duration = Duration::from_millis(200);
@@ -31,11 +33,16 @@ pub(crate) fn take_turns(cluster: &Cluster, tags: &[&str]) {
 /// Fails if the voter does not lead from beginning to end, as beside one of a higher priority.
 /// Panics if a client is not served.
 fn take_turn(cluster: &Cluster, voter: &Arc<Machine>, tags: &[&str]) -> Result<(), String> {
+    let members = cluster.members(voter.shard);
+    let channel = format!("before-{voter}-{}", trace::now().as_micros());
+    let mut subscribers = Vec::from_iter(members.iter().map(Machine::connect));
+    subscribers.iter_mut().for_each(|client| drop(served(client, &format!("SUBSCRIBE {channel}"))));
     let transferred = cluster.clerk(voter.shard).transfer_leadership(voter.id);
     transferred.map_err(|error| format!("{voter} does not take the leadership: {error}"))?;
+    let receivers = served(&mut voter.connect(), &format!("PUBLISH {channel} hello")).number();
+    assert_eq!(receivers, subscribers.len(), "{voter} counts the subscribers of all members");
     let node = voter.node().unwrap();
     let tag = tags.iter().find(|tag| cluster.layout.shards == 1 || serves(&node, slot(tag)).1);
-    let members = cluster.members(voter.shard);
     concurrently(members.len(), |index| {
         let machine = &members[index];
         exchange_message(machine);

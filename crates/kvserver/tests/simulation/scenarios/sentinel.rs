@@ -2,11 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
+
+use fiber_runtime::time;
 
 use super::scenario;
-use crate::client::{Client, Value};
+use crate::client::{Client, Silence, Value};
 use crate::cluster::{Cluster, Layout};
 use crate::machine::RESP_PORT;
+use crate::trace;
+
+const SECOND: Duration = Duration::from_secs(1);
 
 fn connect(cluster: &Cluster, address: SocketAddr) -> Client {
     let machine = cluster.machines().into_iter().find(|it| it.resp_address().ip() == address.ip()).unwrap();
@@ -100,5 +106,54 @@ fn failover_is_refused_without_another_voter() {
         let mut client = cluster.leader(0).connect();
         let name = name(&mut client);
         assert_eq!(client.call(&format!("SENTINEL FAILOVER {name}")).error_code(), Some("NOGOODSLAVE"));
+    });
+}
+
+/// Transfers the leadership, and returns the longest wait of a write at the former leader.
+fn longest_wait_in_transfer(cluster: &Cluster) -> Duration {
+    let mut client = cluster.leader(0).connect();
+    cluster.clerk(0).transfer_leadership(cluster.followers(0)[0].id).unwrap();
+    let wait = |_| {
+        time::sleep(SECOND / 50);
+        let began = trace::now();
+        assert_eq!(client.call("INCR n").error_code(), None);
+        trace::now() - began
+    };
+    (0..100).map(wait).max().unwrap()
+}
+
+fn has_sentinel_clients(cluster: &Cluster) -> bool {
+    has_info(&mut cluster.leader(0).connect(), "sentinel_clients_present:1")
+}
+
+#[test]
+fn writes_are_held_only_while_some_node_has_a_sentinel_client() {
+    for shards in [1, 2] {
+        scenario(Layout { shards, ..Layout::default() }, |cluster| {
+            let mut client = cluster.followers(shards - 1)[0].connect();
+            name(&mut client);
+            time::sleep(60 * SECOND);
+            assert!(has_sentinel_clients(cluster));
+            assert!(longest_wait_in_transfer(cluster) > SECOND / 2);
+            drop(client);
+            time::sleep(13 * SECOND);
+            assert!(!has_sentinel_clients(cluster));
+            assert!(longest_wait_in_transfer(cluster) < SECOND / 5);
+        });
+    }
+}
+
+#[test]
+fn a_node_that_is_cut_off_closes_the_connection_of_a_client_that_has_asked_long_ago() {
+    scenario(Layout::default(), |cluster| {
+        name(&mut cluster.followers(0)[0].connect());
+        let master = cluster.leader(0);
+        let mut old = master.connect();
+        time::sleep(60 * SECOND);
+        assert!(!has_sentinel_clients(cluster));
+        let mut new = master.connect();
+        cluster.isolate(&master);
+        assert_eq!(old.receive(15 * SECOND), Err(Silence::Closed));
+        assert_eq!(new.receive(SECOND), Err(Silence::TimedOut));
     });
 }

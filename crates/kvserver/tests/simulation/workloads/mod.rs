@@ -6,6 +6,7 @@ pub(crate) mod histories;
 mod history;
 pub(crate) mod libraries;
 mod library;
+pub(crate) mod logins;
 mod messages;
 pub(crate) mod migration;
 pub(crate) mod moments;

@@ -1,0 +1,249 @@
+//! A node that does not know the users yet grants nothing, and refuses no right password.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_runtime::time;
+use serde_json::json;
+
+use super::scenario;
+use crate::client::{Client, Silence, Value};
+use crate::cluster::{Cluster, Layout};
+use crate::machine::Machine;
+use crate::pace::Size;
+use crate::simulate::{SETTLE_TIME, within};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+const LOAD_TIME: Duration = Duration::from_secs(20);
+
+const RIGHT: [&str; 4] = ["AUTH admin", "AUTH default admin", "AUTH app pw", "HELLO 3 AUTH app pw"];
+
+/// Each of them would give a client without a password something.
+const GRANTS: [&str; 10] = [
+    "AUTH default wrong",
+    "GET k",
+    "CLIENT TRACKING ON BCAST",
+    "SUBSCRIBE news",
+    "MONITOR",
+    "CLIENT LIST",
+    "CLIENT PAUSE 10",
+    "CONFIG GET *",
+    "CLUSTER GETKEYSINSLOT 7629 1",
+    "SLOWLOG GET",
+];
+
+/// A start takes [`LOAD_TIME`].
+fn slow(nodes: u64) -> Layout {
+    let size = Size { per_byte: Duration::ZERO, per_entry: LOAD_TIME / 200, longest: LOAD_TIME };
+    Layout { nodes, size, ..Layout::default() }
+}
+
+/// Writes 200 entries, and then gives `default` a password. Returns a client that stays logged in.
+fn lock(cluster: &Cluster) -> Client {
+    let mut admin = cluster.leader(0).connect();
+    admin.call(&["INCR k"; 200].join("\n"));
+    assert_eq!(admin.call("ACL SETUSER app on >pw ~* &* +@all").text(), "OK");
+    assert_eq!(admin.call("ACL SETUSER default >admin").text(), "OK");
+    admin
+}
+
+fn restart(cluster: &Cluster, machine: &Arc<Machine>) {
+    machine.kill();
+    cluster.boot(machine);
+    within(SETTLE_TIME, || Client::connect(machine).ok_or(format!("{machine} does not listen")));
+}
+
+/// Tries logins and strangers until the node is ready. Returns how many logins got `LOADING`.
+fn probe_until_ready(machine: &Arc<Machine>) -> usize {
+    let mut admitted = Vec::new();
+    let mut postponed = 0;
+    while machine.readiness().is_err() {
+        for login in RIGHT {
+            let mut client = machine.connect();
+            match client.call(login).error_code() {
+                None => admitted.push(client),
+                Some("LOADING") => postponed += 1,
+                Some(code) => panic!("{login} gets {code}"),
+            }
+        }
+        for request in GRANTS {
+            let reply = machine.connect().call(request);
+            assert!(reply.error_code().is_some(), "a stranger gets {reply:?} for {request}");
+        }
+        time::sleep(SECOND / 10);
+    }
+    assert!(admitted.len() + postponed > 0, "{machine} was ready at once");
+    admitted.iter_mut().for_each(|client| assert_eq!(client.call("GET k").text(), "200"));
+    postponed
+}
+
+#[test]
+fn a_node_that_loads_alone_postpones_logins() {
+    scenario(slow(1), |cluster| {
+        let node = lock(cluster).machine.clone();
+        restart(cluster, &node);
+        assert!(node.connect().call("INFO persistence").text().contains("loading:1"));
+        assert!(probe_until_ready(&node) > 0);
+    });
+}
+
+#[test]
+fn a_login_waits_for_a_short_load() {
+    let size = Size { per_byte: Duration::ZERO, per_entry: SECOND / 100, longest: 2 * SECOND };
+    scenario(Layout { size, ..slow(1) }, |cluster| {
+        let node = lock(cluster).machine.clone();
+        restart(cluster, &node);
+        assert_eq!(probe_until_ready(&node), 0);
+    });
+}
+
+#[test]
+fn a_node_that_loads_beside_a_leader_accepts_logins() {
+    for (is_wiped, forward) in [(false, "on"), (true, "on"), (false, "off")] {
+        scenario(Layout { settings: format!("forward={forward}"), ..slow(3) }, |cluster| {
+            let node = cluster.followers(0).remove(0);
+            node.kill();
+            lock(cluster);
+            if is_wiped {
+                node.replace_disk();
+            }
+            restart(cluster, &node);
+            if forward == "on" {
+                assert_eq!(probe_until_ready(&node), 0);
+            } else {
+                RIGHT.iter().for_each(|login| assert_eq!(node.connect().call(login).error_code(), None));
+                assert!(node.readiness().is_err());
+            }
+        });
+    }
+}
+
+#[test]
+fn a_node_that_starts_without_a_majority_trusts_no_stored_password() {
+    scenario(Layout::default(), |cluster| {
+        let mut admin = lock(cluster);
+        let node = cluster.followers(0).remove(0);
+        time::sleep(SECOND);
+        node.kill();
+        assert_eq!(admin.call("ACL SETUSER app resetpass >new").text(), "OK");
+        cluster.isolate(&node);
+        restart(cluster, &node);
+        time::sleep(5 * SECOND);
+        for request in ["AUTH app pw", "AUTH app new", "AUTH admin"] {
+            assert_eq!(node.connect().call(request).error_code(), Some("LOADING"), "{request}");
+        }
+    });
+}
+
+#[test]
+fn a_node_that_starts_demands_no_password_that_the_cluster_has_dropped() {
+    scenario(Layout { settings: "password=conf".to_owned(), ..Layout::default() }, |cluster| {
+        let node = cluster.followers(0).remove(0);
+        node.kill();
+        assert_eq!(cluster.leader(0).connect().call("AUTH conf\nACL SETUSER default nopass").text(), "OK");
+        cluster.isolate(&node);
+        restart(cluster, &node);
+        for request in ["HELLO 3", "PING", "GET k"] {
+            assert!(node.connect().call(request).invites_retry(), "{request}");
+        }
+        cluster.reconnect(&node);
+        cluster.await_health();
+        assert_eq!(node.connect().call("PING").text(), "PONG");
+    });
+}
+
+#[test]
+fn a_node_that_is_cut_off_calls_no_password_wrong() {
+    scenario(Layout::default(), |cluster| {
+        let mut admin = lock(cluster);
+        let node = cluster.followers(0).remove(0);
+        time::sleep(SECOND);
+        cluster.isolate(&node);
+        assert_eq!(admin.call("ACL SETUSER app resetpass >new").text(), "OK");
+        time::sleep(5 * SECOND);
+        assert!(node.connect().call("AUTH app new").invites_retry());
+        let [mut right, mut outdated] = ["AUTH admin", "AUTH app pw"].map(|login| {
+            let mut client = node.connect();
+            assert_eq!(client.call(login).text(), "OK");
+            client
+        });
+        cluster.reconnect(&node);
+        cluster.await_health();
+        assert_eq!(outdated.receive(SECOND), Err(Silence::Closed));
+        assert_eq!(right.call("GET k").text(), "200");
+    });
+}
+
+#[test]
+fn a_new_shard_ends_the_logins_that_its_cluster_would_refuse() {
+    for is_locked in [true, false] {
+        scenario(Layout::default(), |cluster| {
+            let mut admin = if is_locked { lock(cluster) } else { cluster.leader(0).connect() };
+            assert_eq!(admin.call("SET k 200").text(), "OK");
+            let shard = cluster.start_empty();
+            cluster.await_health();
+            let mut early = Vec::from_iter(cluster.members(shard).iter().map(Machine::connect));
+            early.iter_mut().for_each(|client| assert_eq!(client.call("GET k"), Value::Null));
+            within(SETTLE_TIME, || cluster.change_shards(&json!("Enable")));
+            within(SETTLE_TIME, || cluster.change_shards(&json!({ "Add": cluster.peer_ports(shard) })));
+            time::sleep(SECOND);
+            for mut client in early {
+                client.send("GET k");
+                let expected = if is_locked { Err(Silence::Closed) } else { Ok(Value::Text("200".into())) };
+                assert_eq!(client.receive(SECOND), expected);
+                if is_locked {
+                    assert_eq!(client.machine.connect().call("AUTH app pw\nGET k").text(), "200");
+                }
+            }
+        });
+    }
+}
+
+/// Settings, scripts, functions and the keys of other shards are never "none" while a node loads.
+#[test]
+fn a_node_that_loads_reports_what_the_cluster_has_or_nothing() {
+    for shards in [1, 2] {
+        scenario(Layout { shards, ..slow(3) }, |cluster| {
+            let node = cluster.followers(shards - 1).remove(0);
+            let mut admin = cluster.leader(shards - 1).connect();
+            admin.call(&["PUBLISH filler x"; 200].join("\n"));
+            admin.call("SET k v\nCONFIG SET maxmemory-policy allkeys-lru notify-keyspace-events KEA");
+            let digest = admin.call("SCRIPT LOAD \"return 1\"").text().to_owned();
+            let mut other = cluster.leader(0).connect();
+            other.call("CLIENT SETNAME elsewhere\nSUBSCRIBE news");
+            let mut blocked = cluster.leader(0).connect();
+            let blocked_id = blocked.call("CLIENT ID").number();
+            blocked.send("BLPOP jobs 0");
+            let requests = [
+                "CONFIG GET maxmemory-policy".to_owned(),
+                "CONFIG GET notify*".to_owned(),
+                format!("SCRIPT EXISTS {digest}"),
+                format!("EVALSHA {digest} 0"),
+                "FUNCTION LIST".to_owned(),
+                "DBSIZE".to_owned(),
+                "KEYS *".to_owned(),
+                "PUBSUB NUMSUB news".to_owned(),
+                "CLUSTER SLOTS".to_owned(),
+            ];
+            let mut expected = Vec::from_iter(requests.iter().map(|request| admin.call(request)));
+            let ranges =
+                |slots: &Value| Vec::from_iter(slots.items().iter().map(|it| it.items()[..2].to_vec()));
+            let slots = ranges(&expected.pop().unwrap());
+            restart(cluster, &node);
+            assert!(node.readiness().is_err());
+            while node.readiness().is_err() {
+                for (index, request) in requests.iter().enumerate() {
+                    match node.connect().call(request) {
+                        reply if reply.is_unavailable() => {}
+                        reply if index == expected.len() => assert_eq!(ranges(&reply), slots),
+                        reply => assert_eq!(reply, expected[index], "{request}"),
+                    }
+                }
+                let list = node.connect().call(&format!("CLIENT LIST ID {blocked_id}"));
+                assert!(list.is_unavailable() || list.text().contains("cmd=blpop"), "{list:?}");
+                time::sleep(SECOND / 10);
+            }
+        });
+    }
+}

@@ -1,0 +1,149 @@
+//! A right is checked when it is used: what a connection has begun ends with its right.
+
+use std::time::Duration;
+
+use fiber_runtime::time;
+
+use super::scenario;
+use crate::client::{Client, Silence, Value};
+use crate::cluster::{Cluster, Layout};
+use crate::trace;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Returns an administrator at the leader, and a client of the user `app` at a follower.
+fn admin_and_app(cluster: &Cluster) -> (Client, Client) {
+    let mut admin = cluster.leader(0).connect();
+    assert_eq!(admin.call("ACL SETUSER app reset on >pw ~* &* +@all").text(), "OK");
+    // The follower applies the change.
+    time::sleep(SECOND);
+    let mut app = cluster.followers(0)[0].connect();
+    assert_eq!(app.call("HELLO 3 AUTH app pw").error_code(), None);
+    (admin, app)
+}
+
+#[test]
+fn nothing_that_follows_a_revocation_reaches_the_client() {
+    scenario(Layout::default(), |cluster| {
+        for (state, rule, event) in [
+            ("SUBSCRIBE news", "resetchannels", "PUBLISH news secret"),
+            ("PSUBSCRIBE n*", "-psubscribe", "PUBLISH news secret"),
+            ("SSUBSCRIBE news", "resetchannels &other", "SPUBLISH news secret"),
+            ("CLIENT TRACKING ON BCAST", "-client|tracking", "SET secret 1"),
+            ("CLIENT TRACKING ON BCAST", "resetkeys ~other", "SET secret 1"),
+            ("CLIENT TRACKING ON\nGET secret", "resetkeys %W~*", "SET secret 1"),
+        ] {
+            let (mut admin, mut app) = admin_and_app(cluster);
+            assert_eq!(app.call(state).error_code(), None);
+            assert_eq!(admin.call(&format!("ACL SETUSER app {rule}\n{event}")).error_code(), None);
+            assert_eq!(app.receive(SECOND), Err(Silence::Closed), "{state}, then {rule}");
+        }
+    });
+}
+
+#[test]
+fn a_monitor_sees_no_command_after_its_revocation() {
+    scenario(Layout::default(), |cluster| {
+        let (_, mut app) = admin_and_app(cluster);
+        let mut neighbour = app.machine.connect();
+        assert_eq!(app.call("MONITOR").text(), "OK");
+        cluster.leader(0).connect().call("ACL SETUSER app -monitor");
+        // The follower applies the change within this time.
+        time::sleep(SECOND / 100);
+        neighbour.call("GET secret");
+        assert_eq!(app.receive(SECOND), Err(Silence::Closed));
+    });
+}
+
+#[test]
+fn a_change_that_keeps_the_right_ends_nothing() {
+    scenario(Layout::default(), |cluster| {
+        let (mut admin, mut app) = admin_and_app(cluster);
+        admin.call("ACL SETUSER app resetkeys ~app:*");
+        time::sleep(SECOND);
+        app.call("CLIENT TRACKING ON BCAST\nSUBSCRIBE news");
+        admin.call("ACL SETUSER app -get ~more:* >second\nSET secret 1\nSET more:k 1");
+        assert_eq!(app.reply().texts(), ["invalidate", "more:k"], "it hears only of keys that it may read");
+        admin.call("PUBLISH news hello");
+        assert_eq!(app.reply().texts(), ["message", "news", "hello"]);
+    });
+}
+
+#[test]
+fn a_login_as_a_user_without_the_right_ends_a_subscription() {
+    scenario(Layout::default(), |cluster| {
+        let (mut admin, mut app) = admin_and_app(cluster);
+        admin.call("ACL SETUSER guest on >pw +@all");
+        app.call("SUBSCRIBE news");
+        assert_eq!(app.call("AUTH guest pw").text(), "OK");
+        assert_eq!(app.receive(SECOND), Err(Silence::Closed));
+    });
+}
+
+#[test]
+fn a_client_that_deletes_its_own_user_gets_the_reply() {
+    scenario(Layout::default(), |cluster| {
+        let (_, mut app) = admin_and_app(cluster);
+        app.call("SUBSCRIBE news");
+        assert_eq!(app.call("ACL DELUSER app"), Value::Integer(1));
+        assert_eq!(app.receive(SECOND), Err(Silence::Closed));
+    });
+}
+
+#[test]
+fn commands_that_have_waited_have_the_rights_of_their_execution() {
+    const REST: &str = "GET salary\nSET salary 2\nEVAL \"return redis.call('incr', 'salary')\" 0";
+    scenario(Layout::default(), |cluster| {
+        for (wait, end) in [("BLPOP jobs 0", "RPUSH jobs x"), ("SET jobs:paused 1", "CLIENT UNPAUSE")] {
+            let (mut admin, mut app) = admin_and_app(cluster);
+            let mut neighbour = app.machine.connect();
+            admin.call("SET salary 1");
+            if end == "CLIENT UNPAUSE" {
+                neighbour.call("CLIENT PAUSE 10000 WRITE");
+            }
+            app.send(&format!("{wait}\n{REST}"));
+            time::sleep(SECOND);
+            admin.call("ACL SETUSER app resetkeys ~jobs*");
+            time::sleep(SECOND);
+            neighbour.call(end);
+            assert_eq!(app.codes(&format!("{wait}\n{REST}")), "- NOPERM NOPERM ERR", "{wait}");
+            assert_eq!(admin.call("GET salary").text(), "1");
+        }
+    });
+}
+
+#[test]
+fn commands_after_replies_that_the_client_does_not_take_have_the_rights_of_their_execution() {
+    let settings = "max_client_backlog_bytes=1MiB".to_owned();
+    scenario(Layout { settings, ..Layout::default() }, |cluster| {
+        let (mut admin, mut app) = admin_and_app(cluster);
+        admin.call(&format!("SET salary 1\nSET large {}", "x".repeat(400_000)));
+        let reads = ["GET large"; 40].join("\n");
+        app.send(&format!("{reads}\nSET salary 2"));
+        time::sleep(SECOND);
+        admin.call("ACL SETUSER app resetkeys ~large");
+        time::sleep(SECOND);
+        assert_eq!(app.codes(&reads), ["-"; 40].join(" "));
+        assert_eq!(app.reply().error_code(), Some("NOPERM"));
+        assert_eq!(admin.call("GET salary").text(), "1");
+    });
+}
+
+#[test]
+fn each_executed_flush_is_logged_once() {
+    scenario(Layout::default(), |cluster| {
+        let (_, mut app) = admin_and_app(cluster);
+        for (requests, flushes) in [
+            ("FLUSHALL\nFLUSHALL\nFLUSHDB ASYNC", 3),
+            ("FLUSHALL NONSENSE\nSET k v", 0),
+            ("MULTI\nSET k v\nFLUSHDB\nEXEC", 1),
+            ("WATCH k\nSET k w\nMULTI\nFLUSHDB\nEXEC", 0),
+            ("EVAL \"return redis.call('flushall')\" 0", 1),
+            ("SCRIPT FLUSH\nFUNCTION FLUSH", 2),
+        ] {
+            let before = trace::count("data flushed");
+            app.call(requests);
+            assert_eq!(trace::count("data flushed") - before, flushes, "{requests}");
+        }
+    });
+}
