@@ -58,7 +58,8 @@ pub trait Execute {
     /// them. `None` if they have made none.
     fn users(&self) -> Option<Bytes>;
 
-    /// Whether [`Execute::users`] has every change that was acknowledged before the node started.
+    /// Whether [`Execute::users`] has every change that was acknowledged before the node started,
+    /// or last lost touch with its leader.
     fn knows_users(&self) -> bool;
 
     /// Whether users can be changed now. They can once every node of the cluster checks their
@@ -168,6 +169,9 @@ pub trait Cluster: Send + Sync {
 
     /// See [`Group::lacks_shared_keys`](kv_node::group::Group::lacks_shared_keys).
     fn lacks_shared_keys(&self) -> bool;
+
+    /// Notes that [`Execute::users`] are those that the leader had at `as_of`.
+    fn confirm_users(&self, as_of: Instant);
 
     fn census(&self) -> &Census;
 

@@ -5,8 +5,9 @@
 //!
 //! | the node | a password that it knows | another password |
 //! |---|---|---|
-//! | has caught up, and has a leader | is right | the leader decides |
-//! | had caught up, and has no leader | is right until newer users refute it | "try again" |
+//! | is current | is right | the leader decides |
+//! | was current, and has a leader | the leader decides | the same |
+//! | was current, and has none | is right until newer users refute it | "try again" |
 //! | has not caught up since its start | the leader decides, or `LOADING` | the same |
 
 use std::net::IpAddr;
@@ -180,6 +181,10 @@ impl Login {
         !self.is_known && !self.user.is_open()
     }
 
+    pub(super) fn is_known(&self) -> bool {
+        self.is_known
+    }
+
     /// Whether the node cannot say yet if the client has to log in.
     pub(super) fn is_undecided(&self, access: &Access) -> bool {
         !self.is_known && !access.knew_users()
@@ -221,10 +226,10 @@ impl Login {
             || (is_tracking && !user.still_reads(&self.user))
     }
 
-    /// Whether the client is logged in, but could not log in among the users of another store.
+    /// Whether the users of another store would not admit the client, or it cannot follow them.
     pub(super) fn is_foreign_to(&self, users: &Directory) -> bool {
         let admits = users.user(&self.name).is_some_and(|user| user.still_admits(&self.user));
-        self.is_known && !(admits && users.is_since(&self.users))
+        (self.is_known && !admits) || !users.is_since(&self.users)
     }
 
     /// Returns the user as `users` have it, unless the login knows newer ones.
@@ -415,10 +420,14 @@ impl Access {
         let options = RequestOptions::until(deadline);
         let run = |program| self.node.run(&[program], &options, Port::Plain).pop();
         let run = |program| run(program).expect("each program has an answer");
-        let known = self.users();
-        let users = record::newest(run, &self.conf_password(), &known)?;
-        if !Arc::ptr_eq(&users, &known) {
+        let asked = time::now();
+        let conf = self.conf_password();
+        let users = record::newest(run, &conf, &self.users())?;
+        if !self.users.directory(self.node.users(), &conf).is_since(&users) {
             self.note_users(&users);
+        } else if let Some(cluster) = self.node.cluster() {
+            cluster.confirm_users(asked);
+            self.knew_users();
         }
         Ok(users)
     }

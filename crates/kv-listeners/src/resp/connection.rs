@@ -95,7 +95,8 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         replies: Replies::Sent,
         session: Session::new(login),
         has_newest_users: false,
-        user_changes: None,
+        knew_users: false,
+        users_view: permit::UsersView::default(),
         backlog: None,
         push_handle: None,
         barrier: None,
@@ -145,8 +146,9 @@ struct ClientConnection<'a> {
     replies: Replies,
     /// Set for the rest of a batch when the users are known that the cluster has.
     has_newest_users: bool,
-    /// `Access::user_changes` when the connection has last followed the newest users.
-    user_changes: Option<u64>,
+    /// `Access::knew_users` when the connection has last followed the users.
+    knew_users: bool,
+    users_view: permit::UsersView,
     /// There while the client does not take its replies. The connection counts as busy then.
     backlog: Option<Backlog>,
     /// There since the client has first asked for more than replies.

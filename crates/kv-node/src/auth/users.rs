@@ -150,19 +150,21 @@ impl Auth {
             let logs_in = login.is_some_and(|(name, password)| users.log_in(name, password).is_some());
             if logs_in || users.default_user().is_open() { Admission::Admitted } else { Admission::Refused }
         };
-        if self.group.has_caught_up_once() && !self.group.lacks_shared_keys() {
-            let admission = judge(&self.known_users());
-            if admission == Admission::Admitted || login.is_none() {
-                return admission;
-            }
-        } else if self.group.replica.get().is_none_or(|it| it.standing().2.is_none()) {
-            return Admission::Undecided;
+        let is_current = self.group.knows_users();
+        let knew_users = self.group.has_caught_up_once() && !self.group.lacks_shared_keys();
+        let own = match judge(&self.known_users()) {
+            admission if knew_users && (admission == Admission::Admitted || login.is_none()) => admission,
+            // The user may be new.
+            _ => Admission::Undecided,
+        };
+        let has_leader = self.group.replica.get().is_some_and(|it| it.standing().2.is_some());
+        if !has_leader || (is_current && own != Admission::Undecided) {
+            return own;
         }
-        // The user may be new, and this node may be behind. As on the Redis port, wrong passwords
-        // cost the leader one question at a time.
+        // As on the Redis port, wrong passwords cost the leader one question at a time.
         let deadline = self.group.call_deadline(LEADER_TIMEOUT);
-        let Some(_turn) = self.asking.lock_until(deadline) else { return Admission::Undecided };
-        self.current_users(deadline).map_or(Admission::Undecided, |users| judge(&users))
+        let Some(_turn) = self.asking.lock_until(deadline) else { return own };
+        self.current_users(deadline).map_or(own, |users| judge(&users))
     }
 
     /// Returns what is unsafe about the peer port.

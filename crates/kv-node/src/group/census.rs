@@ -10,7 +10,7 @@
 //! ```
 //!
 //! A round begins whenever the executor loses counts. Only a command that needs them starts its
-//! roll call, so other commands do not wait, and a cluster without pub/sub has no roll call.
+//! roll call, so a cluster without pub/sub has none. The commands after it in its job wait, too.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};

@@ -16,7 +16,7 @@
 //! - `versions`: what all members understand; `dialect`: what the log may therefore contain.
 //! - `memory`: `max_memory`; `eviction`; `budget`.
 //! - `presence`: the blocked clients of all nodes. `census`: the wait for their subscribers.
-//! - `load`: the slots that are written most.
+//! - `load`: the slots that are written most. `freshness`: whether its users are current.
 //! - `loading`, `watchdog`: whether this node can serve. `transfer`: a leader that cannot.
 //! - `gate`: holds writes during the last save of a node.
 //! - `throttle`: delays writes while a snapshot is late. `defragmenter`: its switch and figures.
@@ -44,6 +44,7 @@ mod reads;
 
 pub mod cross_slot;
 mod freezes;
+mod freshness;
 pub(crate) mod requests;
 mod scripts;
 mod summary;
@@ -158,6 +159,7 @@ pub struct Group {
     /// Begins when the node sends its clients away, before it stops.
     drain: Stop,
     pub freezes: freezes::Freezes,
+    freshness: freshness::Freshness,
     gate: gate::Gate,
     /// The background jobs of the node that fail.
     pub failures: Failures,
@@ -201,6 +203,7 @@ impl Group {
             stop: Stop::default(),
             drain: Stop::default(),
             freezes: freezes::Freezes::default(),
+            freshness: freshness::Freshness::default(),
             gate: gate::Gate::default(),
             failures: host.failures(),
             host: Box::new(host),

@@ -30,6 +30,11 @@ impl Lag {
         }
     }
 
+    /// The log has all that the leader had at this time.
+    pub(super) fn current_at(&self) -> Instant {
+        self.current_at
+    }
+
     #[inline]
     pub(super) fn exceeds(&self, limit: Duration, now: Instant) -> bool {
         now > self.current_at + limit

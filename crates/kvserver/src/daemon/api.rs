@@ -100,7 +100,7 @@ impl Execute for Api {
     }
 
     fn knows_users(&self) -> bool {
-        self.group.is_caught_up() && !self.group.lacks_shared_keys()
+        self.group.knows_users()
     }
 
     fn keeps_users(&self) -> Result<(), Error> {
@@ -245,6 +245,10 @@ impl Cluster for Api {
 
     fn lacks_shared_keys(&self) -> bool {
         self.group.lacks_shared_keys()
+    }
+
+    fn confirm_users(&self, as_of: Instant) {
+        self.group.confirm_users(as_of);
     }
 
     fn census(&self) -> &Census {

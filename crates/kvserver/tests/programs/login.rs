@@ -162,9 +162,9 @@ fn changes_of_users_and_settings_and_flushes_are_logged_with_user_and_address() 
         (r#"ACL DELUSER bob "x\nuser=eve""#, r#"command="acl|deluser" arguments="bob x\\nuser=eve""#),
         ("CONFIG SET maxmemory 1gb", r#"command="config|set" arguments="maxmemory 1gb""#),
         ("ACL LOG RESET", r#"command="acl|log" arguments="RESET""#),
-        ("SELECT 3\r\nFLUSHDB", r#"database=3 command="flushdb" arguments="" outcome="done""#),
+        ("SELECT 3\r\nFLUSHDB\r\nRESET", r#"database=3 command="flushdb" arguments="" outcome="done""#),
     ] {
-        write!(client, "{request}\r\n").unwrap();
+        client.write_all(format!("{request}\r\n").as_bytes()).unwrap();
         let line = log.wait_for(&by_ann);
         assert!(line.contains(logged), "{line}");
     }

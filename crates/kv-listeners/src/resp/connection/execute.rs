@@ -103,13 +103,16 @@ impl ClientConnection<'_> {
             }
             if planned.len() > 0 && self.changes_execution(batch.request(request)) {
                 self.execute_planned(batch, planned, read_mode)?;
+                self.follow_changes()?;
             }
             let had_tracking = self.session.tracking.is_some();
             let next = self.plan(batch, request, planned);
             if self.session.tracking.is_some() && !had_tracking {
                 self.push_queue()?;
                 self.hold_pushes(true);
-                self.follow_users()?;
+            }
+            if std::mem::take(&mut planned.has_run_local) && !self.session.quit {
+                planned.has_old_rights |= self.follow_changes()? && planned.len() > 0;
             }
             let changes_replies = !(self.session.replies == self.replies && self.replies.is_settled());
             let changes_reads = self.session.read_mode != read_mode;
@@ -196,7 +199,12 @@ impl ClientConnection<'_> {
         let waits = is(b"wait") || is(b"waitaof");
         let asks_cluster = !self.has_newest_users || is(b"cluster") || is(b"config") || is(b"acl") || waits;
         let saves = is(b"save") || is(b"bgsave") || is(b"shutdown");
-        asks_cluster || saves || is(b"readonly") || (self.session.tracking.is_some() && is(b"client"))
+        let changes_login = is(b"auth") || is(b"hello") || is(b"reset");
+        asks_cluster
+            || saves
+            || changes_login
+            || is(b"readonly")
+            || (self.session.tracking.is_some() && is(b"client"))
     }
 
     /// Has the node execute the first of some programs, or refuses them.
@@ -206,17 +214,6 @@ impl ClientConnection<'_> {
             Ok((count, deadline)) => self.run_admitted(&programs[..count], deadline, mode),
             Err(error) => self.refusals(error, programs.len()).into(),
         }
-    }
-
-    /// Follows the users. Returns whether the user of the connection may have lost a right.
-    #[inline(never)]
-    fn have_rights_changed(&mut self) -> Result<bool, Disconnected> {
-        if self.user_changes.is_some() && self.user_changes == self.server.access.user_changes() {
-            return Ok(false);
-        }
-        let earlier = self.session.login.clone();
-        self.follow_users()?;
-        Ok(!self.session.login.is_free() && !self.session.login.has_rights_of(&earlier))
     }
 
     #[cold]
@@ -303,7 +300,7 @@ impl ClientConnection<'_> {
         let may_have_waited = first > 0 || self.backlog.is_some();
         self.wait_for_turn()?;
         if may_have_waited {
-            planned.has_old_rights |= self.have_rights_changed()?;
+            planned.has_old_rights |= self.follow_changes()?;
         }
         let start = time::recent();
         let programs = &planned.programs[first..];

@@ -17,20 +17,40 @@ use crate::resp::ports::PortKind;
 use crate::resp::settings::Setting;
 use crate::resp::{access, local, reply};
 
+/// What a connection has seen of the node when it has last followed the users.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct UsersView {
+    changes: Option<u64>,
+    is_current: bool,
+}
+
 impl ClientConnection<'_> {
     /// Takes over what has changed about the users. Called before a batch, after each wait within
     /// one, and after a lasting state has begun, which the revoker may have missed.
     #[inline(always)]
     pub(super) fn follow_users(&mut self) -> Result<(), Disconnected> {
-        self.has_newest_users = self.server.node.knows_users();
-        let changes = if self.has_newest_users { self.server.access.user_changes() } else { None };
-        let former_changes = std::mem::replace(&mut self.user_changes, changes);
-        if former_changes == changes && changes.is_some() { Ok(()) } else { self.follow_own_user() }
+        let is_current = self.server.node.knows_users();
+        let view = UsersView { changes: self.server.access.user_changes(), is_current };
+        let former = std::mem::replace(&mut self.users_view, view);
+        self.has_newest_users = is_current;
+        if former == view && is_current && view.changes.is_some() { Ok(()) } else { self.follow_own_user() }
+    }
+
+    /// Follows the users if they have changed. Returns whether the client may have lost a right.
+    #[inline(never)]
+    pub(super) fn follow_changes(&mut self) -> Result<bool, Disconnected> {
+        if self.users_view.changes.is_some() && self.users_view.changes == self.server.access.user_changes() {
+            return Ok(false);
+        }
+        let earlier = self.session.login.clone();
+        self.follow_users()?;
+        Ok(!self.session.login.is_free() && !self.session.login.has_rights_of(&earlier))
     }
 
     #[cold]
     fn follow_own_user(&mut self) -> Result<(), Disconnected> {
-        self.server.access.knew_users();
+        // Before the users are read, because the node may catch up in between.
+        self.knew_users = self.server.access.knew_users();
         self.server.revoker.enforce();
         let users = self.server.access.users();
         let is_there = self.session.follow_users(self.connection, &users, self.has_newest_users);
@@ -80,7 +100,7 @@ impl ClientConnection<'_> {
         if spec.has(NO_AUTH) {
             return Ok(());
         }
-        if !self.has_newest_users && self.session.login.is_undecided(&self.server.access) {
+        if !self.has_newest_users && !self.knew_users && !self.session.login.is_known() {
             self.identify(spec, words)?;
         }
         if self.is_stranger() {
@@ -216,12 +236,12 @@ impl ClientConnection<'_> {
     fn needs_newest_users(&self, spec: &Spec) -> bool {
         match spec.run {
             Run::Local(Local::Subscribe(_) | Local::Cluster(Cluster::CountKeys | Cluster::GetKeys)) => true,
-            Run::Local(Local::Client(Client::Tracking)) => !self.server.access.knew_users(),
+            Run::Local(Local::Client(Client::Tracking)) => !self.knew_users,
             Run::Local(_) | Run::Plain(_) => {
-                !spec.has(DIAGNOSTIC) && spec.is_in("dangerous") && !self.server.access.knew_users()
+                !spec.has(DIAGNOSTIC) && spec.is_in("dangerous") && !self.knew_users
             }
             // Nothing but this node's own state can answer it, and that is as old as its users.
-            Run::Read(_) if self.session.local_reads.is_some() && self.server.access.knew_users() => {
+            Run::Read(_) if self.session.local_reads.is_some() && self.knew_users => {
                 self.server.node.cluster().is_none_or(|it| it.reaches_leader())
             }
             _ => true,

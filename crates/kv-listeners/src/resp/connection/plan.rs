@@ -39,6 +39,8 @@ pub(super) struct Planned {
     pub(super) charges: Vec<Charge>,
     /// Some answers need a [review](super::review).
     pub(super) needs_review: bool,
+    /// The connection has just executed a command itself, which may have waited.
+    pub(super) has_run_local: bool,
     /// The rights of the user have changed since the programs were permitted.
     pub(super) has_old_rights: bool,
 }

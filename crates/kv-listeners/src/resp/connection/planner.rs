@@ -259,6 +259,7 @@ impl ClientConnection<'_> {
                 planned.reply(&mut self.output, |out| {
                     local::execute(&mut Context { server, connection, session, out }, spec, words);
                 });
+                planned.has_run_local = true;
                 let is_large = planned.local_bytes + self.output.len() >= SMALL_BYTES;
                 return if is_large { Next::Send } else { Next::Request };
             }

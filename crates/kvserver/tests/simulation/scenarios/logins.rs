@@ -12,6 +12,7 @@ use crate::cluster::{Cluster, Layout};
 use crate::machine::Machine;
 use crate::pace::Size;
 use crate::simulate::{SETTLE_TIME, within};
+use crate::trace;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -117,6 +118,57 @@ fn a_node_that_loads_beside_a_leader_accepts_logins() {
             }
         });
     }
+}
+
+#[test]
+fn a_node_that_returns_from_a_gap_trusts_no_old_password() {
+    let size = Size { per_byte: LOAD_TIME / 200_000, per_entry: Duration::ZERO, longest: LOAD_TIME };
+    let settings = "snapshot_log_bytes=64KiB trailing_entries=0".to_owned();
+    for is_frozen in [true, false] {
+        scenario(Layout { size, settings: settings.clone(), ..Layout::default() }, |cluster| {
+            let node = cluster.followers(0).remove(0);
+            assert_eq!(node.connect().call("GET k"), Value::Null);
+            if is_frozen {
+                node.freeze()
+            } else {
+                cluster.isolate(&node)
+            }
+            let mut admin = lock(cluster);
+            for _ in 0..3 {
+                admin.call(&format!("SET large {}", "x".repeat(150_000)));
+                time::sleep(LOAD_TIME);
+            }
+            if is_frozen {
+                node.thaw()
+            } else {
+                cluster.reconnect(&node)
+            }
+            while cluster.members(0).iter().any(|it| it.readiness().is_err()) {
+                let reply = node.connect().call("GET k");
+                assert!(reply.error_code().is_some(), "a stranger gets {reply:?}");
+                time::sleep(SECOND / 100);
+            }
+            assert!(trace::count("installed a snapshot") > 0);
+        });
+    }
+}
+
+#[test]
+fn a_stranger_gains_nothing_if_the_node_catches_up_within_its_batch() {
+    scenario(Layout { nodes: 1, ..Layout::default() }, |cluster| {
+        let node = lock(cluster).machine.clone();
+        node.kill();
+        cluster.boot(&node);
+        let mut stranger = loop {
+            match Client::connect(&node) {
+                Some(client) => break client,
+                None => time::sleep(SECOND / 10_000),
+            }
+        };
+        // Each question waits for a leader.
+        let reply = stranger.call(&format!("{}ACL SETUSER eve on nopass", "SENTINEL MASTERS\n".repeat(20)));
+        assert!(reply.error_code().is_some(), "{reply:?}");
+    });
 }
 
 #[test]

@@ -113,6 +113,18 @@ fn commands_that_have_waited_have_the_rights_of_their_execution() {
 }
 
 #[test]
+fn a_command_after_wait_has_the_rights_of_its_execution() {
+    scenario(Layout::default(), |cluster| {
+        let (mut admin, mut app) = admin_and_app(cluster);
+        cluster.followers(0)[1].freeze();
+        app.send("SET a 1\nWAIT 2 2000\nGET secret");
+        time::sleep(SECOND / 2);
+        admin.call("ACL SETUSER app resetkeys ~a");
+        assert_eq!(app.codes("SET\nWAIT\nGET"), "- - NOPERM");
+    });
+}
+
+#[test]
 fn commands_after_replies_that_the_client_does_not_take_have_the_rights_of_their_execution() {
     let settings = "max_client_backlog_bytes=1MiB".to_owned();
     scenario(Layout { settings, ..Layout::default() }, |cluster| {
