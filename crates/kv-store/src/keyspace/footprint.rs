@@ -38,27 +38,19 @@ pub struct Footprint {
     pub value_bytes: usize,
     /// See [`Value::memory_bytes`].
     pub tree_bytes: Option<usize>,
-    /// The bytes of memory that the value saves by being [dense](kv_values::value::dense).
-    pub saved_bytes: u16,
     pub has_ttl: bool,
 }
 
 impl Footprint {
     #[inline(always)]
     pub(super) fn of(value: &Value, deadline: u64) -> Footprint {
-        let saved_bytes = if let Value::Collection(own) = value { own.saved_bytes() } else { 0 };
-        Footprint {
-            value_bytes: value.len(),
-            saved_bytes,
-            tree_bytes: value.memory_bytes(),
-            has_ttl: deadline != 0,
-        }
+        Footprint { value_bytes: value.len(), tree_bytes: value.memory_bytes(), has_ttl: deadline != 0 }
     }
 
     /// The memory of the record and the value.
     #[inline(always)]
     pub fn bytes(self, database: u8, key: &[u8]) -> u64 {
-        let length = counted_bytes(database, key, self.value_bytes - usize::from(self.saved_bytes)) as usize;
+        let length = counted_bytes(database, key, self.value_bytes) as usize;
         if self.tree_bytes.is_none() && length <= MAX_PACKED_BYTES {
             return with_slack(RECORD_BYTES + length + usize::from(self.has_ttl) * DEADLINE_BYTES) as u64;
         }
@@ -95,13 +87,7 @@ impl HeldValue<'_> {
         if self.kind.is_some() && (self.datum.is_some() || self.value.len() > MAX_PACKED_BYTES) {
             return self.footprint_of_item();
         }
-        let saved_bytes = self.saved_bytes();
-        Footprint {
-            value_bytes: self.value.len() + usize::from(saved_bytes),
-            saved_bytes,
-            tree_bytes: None,
-            has_ttl: self.deadline != 0,
-        }
+        Footprint { value_bytes: self.value.len(), tree_bytes: None, has_ttl: self.deadline != 0 }
     }
 
     fn footprint_of_item(self) -> Footprint {

@@ -16,12 +16,11 @@ mod loading;
 #[cfg(test)]
 mod tests;
 
-use std::borrow::Cow;
 use std::ops::Range;
 
 use bytes::Bytes;
 use fiber_runtime::cache::prefetch;
-use kv_values::value::{Collection, Kind, Mover, Outline, Progress, Value, dense};
+use kv_values::value::{Collection, Kind, Mover, Outline, Progress, Value};
 
 use super::item::{Datum, Item};
 use super::usage::Usage;
@@ -69,7 +68,7 @@ pub(crate) struct Held<'a> {
 pub struct HeldValue<'a> {
     /// `None` for a string.
     pub(crate) kind: Option<Kind>,
-    /// The string, or the packed or [dense] collection. Empty for a large collection.
+    /// The string, or the packed collection. Empty for a large collection.
     pub(crate) value: &'a [u8],
     /// The outline of a packed collection, if it is known.
     pub(crate) outline: Option<Outline>,
@@ -133,29 +132,7 @@ impl<'a> HeldValue<'a> {
 
     /// See [`Value::len`].
     pub(crate) fn bytes(&self) -> usize {
-        self.large().map_or(self.value.len() + usize::from(self.saved_bytes()), Collection::bytes)
-    }
-
-    #[inline(always)]
-    pub(crate) fn is_dense(&self) -> bool {
-        self.outline.is_some_and(Outline::is_dense)
-    }
-
-    /// See [`dense::saved_bytes`].
-    #[inline(always)]
-    pub(crate) fn saved_bytes(&self) -> u16 {
-        if self.is_dense() { dense::saved_bytes(self.value) } else { 0 }
-    }
-
-    /// The string or the packed collection, as snapshots and the state hash have it.
-    #[inline(always)]
-    pub(crate) fn canonical(&self) -> Cow<'a, [u8]> {
-        match (self.kind, self.outline) {
-            (Some(kind), Some(outline)) if outline.is_dense() => {
-                dense::decode(kind, self.value, outline).into()
-            }
-            _ => self.value.into(),
-        }
+        self.large().map_or(self.value.len(), Collection::bytes)
     }
 
     fn outline_as(self, kind: Kind) -> Outline {

@@ -12,7 +12,6 @@ mod entries;
 mod expiry;
 mod flush;
 mod handover;
-mod hot_keys;
 mod old_entries;
 mod publication;
 mod replay;
@@ -81,7 +80,6 @@ pub struct KvMachine {
     contents: Arc<Contents>,
     sessions: SessionTable,
     garbage: Garbage,
-    hot_keys: hot_keys::HotKeys,
     /// Keys that were removed since the last publication, with their databases and the revisions.
     tombstones: Vec<garbage::Tombstone>,
     /// Bytes that entries have allocated since the last publication.
@@ -169,7 +167,6 @@ impl KvMachine {
             contents,
             sessions: SessionTable::default(),
             garbage: Garbage::default(),
-            hot_keys: hot_keys::HotKeys::default(),
             tombstones: Vec::new(),
             allocated: 0,
             replay_bytes: 0,

@@ -2,7 +2,6 @@
 //! releases.
 
 use kv_values::checksum::checksum;
-use kv_values::value::dense;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::keyspace::database::Share;
@@ -26,24 +25,6 @@ pub(super) fn share(database: u8, key: &[u8], revision: u64, held: HeldValue<'_>
     }
 }
 
-/// Gives a version its [dense] form, if it has one. `buffer` keeps the bytes of that form.
-#[inline(always)]
-pub(super) fn condense<'a>(
-    database: u8,
-    key: &[u8],
-    revision: u64,
-    held: &mut HeldValue<'a>,
-    buffer: &'a mut Option<Vec<u8>>,
-) {
-    if let Some(kind) = held.kind
-        && !held.is_dense()
-        && let Some((bytes, outline)) = dense::encode(kind, held.value, held.outline)
-    {
-        let hash = Some(hash_key(database, key, revision, *held));
-        *held = HeldValue { value: buffer.insert(bytes), outline: Some(outline), hash, datum: None, ..*held };
-    }
-}
-
 /// The share of one key in the state hash.
 #[inline(always)]
 fn hash_key(
@@ -52,7 +33,7 @@ fn hash_key(
     revision: u64,
     held @ HeldValue { deadline, .. }: HeldValue<'_>,
 ) -> u64 {
-    let mut hash = hash_pair(key, &held.canonical(), revision);
+    let mut hash = hash_pair(key, held.value, revision);
     if let Some(kind) = held.kind {
         hash = xxh3_64_with_seed(&[kind as u8], hash ^ held.large().map_or(0, |large| large.sum()));
     }

@@ -197,14 +197,14 @@ impl Frozen {
             if has_time {
                 put_varint(&mut block, held.deadline);
             }
-            let value = held.canonical();
+            let value = held.value;
             if value.len() < BLOCK_BYTES {
-                put_bytes(&mut block, &value);
+                put_bytes(&mut block, value);
                 return Ok(());
             }
             // It ends the block, and needs no copy.
             put_varint(&mut block, value.len() as u64);
-            write_joined(sink, &block, &value).map(|()| block.truncate(empty))
+            write_joined(sink, &block, value).map(|()| block.truncate(empty))
         };
         let visit = |key: &[u8], revision, held: HeldValue<'_>| {
             result = write(key, revision, held);

@@ -8,7 +8,6 @@
 //! The value is borrowed all the way, and the page copies it from the change set.
 
 use bytes::Bytes;
-use kv_values::value::dense;
 
 use super::garbage::Tombstone;
 use super::share::share;
@@ -94,11 +93,6 @@ impl KvMachine {
         }
         if value.large().is_some_and(|large| large.masked_fields() > 0) {
             self.note_unpurged(database, key.bytes);
-        }
-        let mut dense = None;
-        let mut value = value;
-        if value.kind.is_some_and(|kind| dense::may_encode(kind, value.value)) {
-            self.condense_if_cold((database, key), index, &mut value, &mut dense);
         }
         let added = share(database, key.bytes, index, value);
         self.count(database, key.bytes, &added);

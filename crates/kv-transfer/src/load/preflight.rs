@@ -31,8 +31,6 @@ pub(crate) struct Size {
     bytes: usize,
     /// See [`Value::memory_bytes`].
     tree_bytes: Option<usize>,
-    /// See [`Value::saved_bytes`].
-    saved_bytes: u16,
     /// Of the string, or of the longest element, as `max_value_bytes` counts it.
     element: usize,
     /// Of the string, or of the longest record: what one command must carry.
@@ -41,15 +39,12 @@ pub(crate) struct Size {
 
 impl Size {
     pub(crate) fn of_string(bytes: usize) -> Size {
-        Size { bytes, tree_bytes: None, saved_bytes: 0, element: bytes, record: bytes }
+        Size { bytes, tree_bytes: None, element: bytes, record: bytes }
     }
 
     pub(crate) fn of(value: &Value) -> Size {
         let Value::Collection(all) = value else { return Size::of_string(value.len()) };
-        let saved_bytes = value.saved_bytes();
-        // A dense collection has no index.
-        let tree_bytes = value.memory_bytes().filter(|_| saved_bytes == 0);
-        let whole = Size { bytes: value.len(), tree_bytes, saved_bytes, ..Size::default() };
+        let whole = Size { bytes: value.len(), tree_bytes: value.memory_bytes(), ..Size::default() };
         all.iter().fold(whole, |size, (field, value)| Size {
             element: size.element.max(field.len().max(value.len()).saturating_sub(RECORD_BYTES)),
             record: size.record.max(field.len() + value.len() + RECORD_BYTES),
@@ -130,13 +125,9 @@ impl Preflight {
                 let slot = slot(key);
                 let owner = self.shards.iter_mut().find(|(shard, _)| shard.slots.contains(slot));
                 let counts = owner.map_or(&mut self.counts, |(_, counts)| counts);
-                let Size { bytes, tree_bytes, saved_bytes, .. } = value.unwrap_or_default();
-                let footprint = Footprint {
-                    value_bytes: bytes,
-                    tree_bytes,
-                    saved_bytes,
-                    has_ttl: !matches!(expiry, Expiry::Never),
-                };
+                let Size { bytes, tree_bytes, .. } = value.unwrap_or_default();
+                let footprint =
+                    Footprint { value_bytes: bytes, tree_bytes, has_ttl: !matches!(expiry, Expiry::Never) };
                 counts.record_bytes += footprint.bytes(0, key);
                 counts.index_bytes += footprint.max_index_bytes(key);
             }

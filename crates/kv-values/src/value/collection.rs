@@ -9,7 +9,6 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::allocation::Shared;
 use super::arena::Arena;
-use super::dense::{self, Dense};
 use super::journal::{Bookmark, Writer};
 use super::large::{self, Additions, Large, Totals};
 use super::packed::{Outline, Packed, Span};
@@ -34,7 +33,6 @@ pub struct Collection {
 /// The last two are versions of a large collection with a [journal](super::journal).
 enum Form {
     Packed(Shared<Packed>),
-    Dense(Box<Dense>),
     Large(Shared<Large>),
     List(Box<List>),
     Writer(Box<Writer>),
@@ -63,7 +61,6 @@ impl Clone for Form {
     fn clone(&self) -> Form {
         match self {
             Form::Packed(packed) => Form::Packed(packed.clone()),
-            Form::Dense(dense) => Form::Dense(dense.clone()),
             Form::Large(large) => Form::Large(large.clone()),
             Form::List(list) => Form::large(Kind::List, list.large.clone()),
             Form::Writer(writer) => Form::Large(writer.large.clone()),
@@ -111,15 +108,9 @@ impl Collection {
         Collection { kind, form: Form::large(kind, Shared::new(Large::new(kind))) }
     }
 
-    /// Returns the collection whose [flat](Collection::flat) form is `packed`.
+    /// Returns the collection whose [packed](Collection::packed) form has these bytes.
     #[inline]
     pub fn from_packed(kind: Kind, packed: &[u8], outline: Outline) -> Collection {
-        if outline.is_dense() {
-            return Collection {
-                kind,
-                form: Form::Dense(Box::new(Dense::new(kind, packed.into(), outline))),
-            };
-        }
         Collection { kind, form: Form::Packed(Shared::new(Packed::new(kind, packed.to_vec(), outline))) }
     }
 
@@ -128,34 +119,20 @@ impl Collection {
         self.as_packed().map(Packed::bytes)
     }
 
-    /// The packed or dense bytes that it has in memory; `None` for a large one.
+    /// The packed bytes with their outline; `None` for a large one.
     #[inline]
     pub fn flat(&self) -> Option<(&[u8], Outline)> {
-        match &self.form {
-            Form::Packed(packed) => Some((packed.bytes(), packed.outline())),
-            Form::Dense(dense) => Some((dense.bytes(), dense.outline())),
-            _ => None,
-        }
+        self.as_packed().map(|packed| (packed.bytes(), packed.outline()))
     }
 
     #[inline]
     pub fn is_large(&self) -> bool {
-        !matches!(self.form, Form::Packed(_) | Form::Dense(_))
-    }
-
-    /// By how many bytes its present form is shorter than the packed one.
-    #[inline]
-    pub fn saved_bytes(&self) -> u16 {
-        if let Form::Dense(own) = &self.form { dense::saved_bytes(own.bytes()) } else { 0 }
+        !matches!(self.form, Form::Packed(_))
     }
 
     #[inline]
     fn as_packed(&self) -> Option<&Packed> {
-        match &self.form {
-            Form::Packed(packed) => Some(packed),
-            Form::Dense(dense) => Some(dense.packed()),
-            _ => None,
-        }
+        if let Form::Packed(packed) = &self.form { Some(packed) } else { None }
     }
 
     #[inline]
@@ -167,7 +144,6 @@ impl Collection {
     fn layout(&self) -> Layout<'_> {
         match &self.form {
             Form::Packed(packed) => Layout::Packed(packed),
-            Form::Dense(dense) => Layout::Packed(dense.packed()),
             Form::Large(large) => Layout::Large(large),
             Form::List(list) => Layout::Large(&list.large),
             Form::Writer(writer) => Layout::Large(&writer.large),
@@ -175,18 +151,11 @@ impl Collection {
         }
     }
 
-    /// Returns a figure that needs neither the trees of a bookmark nor the records of a dense one.
+    /// Returns a figure that does not need the trees of a bookmark.
     #[inline(always)]
-    fn total<T>(
-        &self,
-        packed: fn(&Packed) -> T,
-        dense: fn(&Dense) -> T,
-        large: fn(&Large) -> T,
-        known: fn(&Totals) -> T,
-    ) -> T {
+    fn total<T>(&self, packed: fn(&Packed) -> T, large: fn(&Large) -> T, known: fn(&Totals) -> T) -> T {
         match &self.form {
             Form::Packed(own) => packed(own),
-            Form::Dense(own) => dense(own),
             Form::Large(own) => large(own),
             Form::List(list) => large(&list.large),
             Form::Writer(writer) => large(&writer.large),
@@ -202,7 +171,7 @@ impl Collection {
     /// The number of records.
     #[inline]
     pub fn len(&self) -> usize {
-        self.total(Packed::len, |it| it.outline().len(), Large::len, |it| it.len)
+        self.total(Packed::len, Large::len, |it| it.len)
     }
 
     #[inline]
@@ -213,7 +182,7 @@ impl Collection {
     /// See [`Value::len`](super::Value::len).
     #[inline]
     pub fn bytes(&self) -> usize {
-        self.total(|it| it.bytes().len(), |it| dense::packed_bytes(it.bytes()), |it| it.bytes, |it| it.bytes)
+        self.total(|it| it.bytes().len(), |it| it.bytes, |it| it.bytes)
     }
 
     /// A lower bound of the bytes that clients have put into a list, set or sorted set, without
@@ -244,7 +213,7 @@ impl Collection {
     /// See [`Value::memory_bytes`](super::Value::memory_bytes).
     #[inline]
     pub(crate) fn memory_bytes(&self) -> Option<usize> {
-        self.total(Packed::memory_bytes, |_| None, |it| Some(it.memory_bytes()), |it| Some(it.memory_bytes))
+        self.total(Packed::memory_bytes, |it| Some(it.memory_bytes()), |it| Some(it.memory_bytes))
     }
 
     /// See [`Value::take_allocated`](super::Value::take_allocated). A large one that is shared has
@@ -255,7 +224,6 @@ impl Collection {
             |large| Shared::get_mut(large).map_or(0, |own: &mut Large| std::mem::take(&mut own.allocated));
         match &mut self.form {
             Form::Packed(packed) => packed.bytes().len(),
-            Form::Dense(own) => dense::packed_bytes(own.bytes()),
             Form::Large(large) => take(large),
             Form::List(list) => take(&mut list.large),
             Form::Writer(writer) => std::mem::take(&mut writer.allocated),
@@ -266,14 +234,14 @@ impl Collection {
     /// The sum of the records of a large collection, for the state hash; 0 for a packed one.
     #[inline]
     pub fn sum(&self) -> u64 {
-        let sum = self.total(|_| None, |_| None, |it| Some(it.sum), |it| Some(it.sum));
+        let sum = self.total(|_| None, |it| Some(it.sum), |it| Some(it.sum));
         sum.map_or(0, |sum| xxh3_64_with_seed(&sum.to_le_bytes(), self.len() as u64))
     }
 
     /// The value of a field.
     #[inline]
     pub fn get(&self, field: &[u8]) -> Option<&[u8]> {
-        if let Form::Dense(dense) = &self.form { dense.get(field) } else { self.value(&self.find(field)) }
+        self.value(&self.find(field))
     }
 
     #[inline]
@@ -398,7 +366,7 @@ impl Collection {
     /// The first deadline of a field; 0 if none has one.
     #[inline(always)]
     pub fn next_expiry(&self) -> u64 {
-        self.total(Packed::next_expiry, |_| 0, Large::next_expiry, |it| it.next_expiry)
+        self.total(Packed::next_expiry, Large::next_expiry, |it| it.next_expiry)
     }
 
     /// The first deadline of a field that is after `time`; 0 if there is none.
@@ -552,7 +520,7 @@ impl Collection {
                 }
             }
             (_, Found::Large(found)) => self.set(found, field, Some(value)),
-            (_, Found::Packed(_)) => self.change_dense(|own| own.put(found, field, value)),
+            (_, Found::Packed(_)) => unreachable!("{self:?} has changed since the search"),
         }
     }
 
@@ -562,17 +530,8 @@ impl Collection {
         match (&mut self.form, found) {
             (Form::Packed(packed), Found::Packed(span)) => Packed::delete(packed, span.clone()),
             (_, Found::Large(found)) => self.set(found, field, None),
-            (_, Found::Packed(_)) => self.change_dense(|own| own.delete(found, field)),
+            (_, Found::Packed(_)) => unreachable!("{self:?} has changed since the search"),
         }
-    }
-
-    /// Makes a dense one packed, and then changes it.
-    #[cold]
-    #[inline(never)]
-    fn change_dense(&mut self, change: impl FnOnce(&mut Collection)) {
-        let Form::Dense(dense) = &self.form else { unreachable!("{self:?} has changed since the search") };
-        self.form = Form::Packed(dense.packed().clone());
-        change(self);
     }
 
     #[inline(always)]
@@ -587,9 +546,6 @@ impl Collection {
     fn splice(&mut self, ranks: Range<usize>, element: Option<&[u8]>) {
         let length = self.len();
         let ranks = ranks.start.min(length)..ranks.end.min(length);
-        if let Form::Dense(_) = self.form {
-            return self.change_dense(|own| own.splice(ranks, element));
-        }
         if let Form::Packed(packed) = &mut self.form {
             let fits = Packed::splice(packed, ranks.clone(), element);
             if fits {
@@ -648,7 +604,7 @@ impl Collection {
     fn to_large(&self) -> Shared<Large> {
         match &self.form {
             Form::Packed(_) if self.is_empty() => Shared::new(Large::new(self.kind)),
-            Form::Packed(_) | Form::Dense(_) => {
+            Form::Packed(_) => {
                 let mut large = Collection::large(self.kind);
                 large.extend(self.iter());
                 large.to_large()
@@ -702,7 +658,7 @@ impl Collection {
     #[inline]
     pub(crate) fn rest(&mut self) {
         let bookmark = match &mut self.form {
-            Form::Packed(_) | Form::Dense(_) | Form::List(_) | Form::Bookmark(_) => return,
+            Form::Packed(_) | Form::List(_) | Form::Bookmark(_) => return,
             Form::Large(large) => Bookmark::first(large),
             Form::Writer(writer) => writer.bookmark(),
         };
@@ -725,7 +681,6 @@ impl Collection {
         }
         match &mut self.form {
             Form::Packed(packed) => Packed::relocate(packed, mover),
-            Form::Dense(dense) => dense.relocate(mover),
             Form::Large(large) => Large::relocate(large, progress, mover),
             Form::List(list) => {
                 Large::relocate(&mut list.large, progress, mover);

@@ -16,13 +16,12 @@
 //! [`Edit`](kv_protocol::command::edit::Edit) changes a collection. A [journal] lets it change a
 //! tree in place although the store has an earlier version.
 //!
-//! In memory, a small collection of integers is [dense], and a large list has leaves of varints.
+//! In memory, a large list of integers has leaves of varints.
 
 mod allocation;
 mod arena;
 mod builder;
 mod collection;
-pub mod dense;
 mod editor;
 mod journal;
 mod large;
@@ -87,13 +86,6 @@ impl Value {
             Value::String(_) => None,
             Value::Collection(collection) => collection.memory_bytes(),
         }
-    }
-
-    /// How many bytes of its [length](Value::len) the store saves, or will save, in memory.
-    pub fn saved_bytes(&self) -> u16 {
-        let Value::Collection(collection) = self else { return 0 };
-        let encode = |packed| dense::encode(collection.kind(), packed, None);
-        collection.packed().and_then(encode).map_or(0, |(dense, _)| dense::saved_bytes(&dense))
     }
 
     /// Returns about the bytes that were allocated or hashed to make this version of it.

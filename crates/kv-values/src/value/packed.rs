@@ -37,15 +37,14 @@ pub(super) struct Packed {
 }
 
 /// Two bytes that a page keeps with a packed collection, so that a read need not decode all its
-/// records: their number, and three flags.
+/// records: their number, and two flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outline(pub u16);
 
 impl Outline {
     const EXPIRES: u16 = 1 << 15;
     const INTSET: u16 = 1 << 14;
-    const DENSE: u16 = 1 << 13;
-    const LEN: u16 = Outline::DENSE - 1;
+    const LEN: u16 = Outline::INTSET - 1;
 
     #[inline]
     fn new(len: usize, expires: bool, is_intset: bool) -> Outline {
@@ -74,16 +73,6 @@ impl Outline {
     #[inline]
     pub(super) fn is_intset(self) -> bool {
         self.0 & Outline::INTSET != 0
-    }
-
-    /// Whether the bytes that it describes are [dense](super::dense).
-    #[inline]
-    pub fn is_dense(self) -> bool {
-        self.0 & Outline::DENSE != 0
-    }
-
-    pub(super) fn to_dense(self) -> Outline {
-        Outline(self.0 | Outline::DENSE)
     }
 
     /// Whether a field has a deadline.

@@ -14,8 +14,7 @@ use kv_values::value::{Kind, Outline};
 
 use super::{Held, HeldValue, MAX_PACKED_BYTES};
 
-/// A longer value is stored with its hash: XXH3 has a slower method for these lengths. So is a
-/// dense one, which would have to be decoded.
+/// A longer value is stored with its hash: XXH3 has a slower method for these lengths.
 const MAX_REHASHED_BYTES: usize = 240;
 
 const WORD_BYTES: usize = size_of::<u64>();
@@ -111,7 +110,7 @@ fn key_length(header: u64) -> usize {
 
 #[inline]
 fn kept_hash(value: &HeldValue<'_>) -> Option<u64> {
-    if value.value.len() > MAX_REHASHED_BYTES || value.is_dense() { value.hash } else { None }
+    if value.value.len() > MAX_REHASHED_BYTES { value.hash } else { None }
 }
 
 #[inline(always)]

@@ -115,11 +115,6 @@ impl<'a> WriteBatch<'a> {
     #[inline(never)]
     fn count_growth(&mut self, database: u8, key: HashedKey<'_>, new: Option<Footprint>) {
         let old = self.counted(database, key);
-        // An edit unpacks a dense collection for a while. That alone must not count as growth.
-        let is_unpacked = |old: &Footprint| {
-            old.saved_bytes > 0 && new.is_some_and(|new| new.value_bytes <= old.value_bytes)
-        };
-        let new = old.filter(is_unpacked).or(new);
         let key = key.bytes;
         let bytes = |footprint| self.key_bytes(database, key, footprint).cast_signed();
         self.grow(database, new.map_or(0, bytes) - old.map_or(0, bytes));

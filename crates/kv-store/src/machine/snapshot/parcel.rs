@@ -24,7 +24,7 @@ use crate::keyspace::page::{Held, HeldValue};
 use crate::keyspace::removals::CELLS;
 use crate::keyspace::sessions::SessionRecord;
 use crate::keyspace::table::Pages;
-use crate::machine::share::{condense, share};
+use crate::machine::share::share;
 
 /// The size at which a parcel ends, unless that is within a large collection.
 pub(in crate::machine) const PARCEL_BYTES: Tunable = Tunable::new(256 << 10, &[1 << 10, 1, 256 << 10]);
@@ -210,9 +210,6 @@ impl Unpacked {
     }
 
     fn add_key(&mut self, database: u8, key: &[u8], revision: u64, value: HeldValue<'_>) {
-        let mut dense = None;
-        let mut value = value;
-        condense(database, key, revision, &mut value, &mut dense);
         let share = share(database, key, revision, value);
         if self.pages.last().is_none_or(|(last, _)| *last != database) {
             self.pages.push((database, Pages::default()));

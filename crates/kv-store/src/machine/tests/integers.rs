@@ -1,9 +1,9 @@
-//! Collections of integers take little memory, and behave as any others.
+//! Large lists of integers take little memory, and behave as any others.
 
 use bytes::Bytes;
 use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::edit::Edit;
-use kv_values::value::{Collection, Kind, Value, dense, record};
+use kv_values::value::{Collection, Kind, Value};
 
 use super::Driver;
 use super::programs::START;
@@ -22,41 +22,6 @@ fn stored(driver: &Driver) -> Collection {
     let value = driver.machine.store().view().value(0, &Bytes::from("key"));
     let Some(Value::Collection(collection)) = value else { panic!("{value:?}") };
     collection
-}
-
-#[test]
-fn a_dense_collection_reads_and_changes_as_the_packed_one() {
-    let mut random = SplitMix64::new(3);
-    for kind in [Kind::Set, Kind::List, Kind::Hash, Kind::SortedSet] {
-        let mut packed = Collection::new(kind);
-        let mut checked = 0;
-        for step in 0..200 {
-            let field = word(&mut random, if kind == Kind::Hash && step > 50 { 40 } else { u64::MAX });
-            let scores = [f64::INFINITY, 0.5, -3.0, 1e300, i64::MAX as f64, step.into()];
-            let value = match kind {
-                Kind::Hash => record::with_deadline(0, &word(&mut random, 9)).to_vec(),
-                Kind::SortedSet => record::from_score(scores[random.below(6) as usize]).to_vec(),
-                _ => Vec::new(),
-            };
-            let edit =
-                if step % 9 == 8 { Edit::Remove { ranks: 2..3 } } else { packed.addition((&field, &value)) };
-            let before = packed.clone();
-            packed.apply(&edit);
-            let Some((bytes, outline)) = before.packed().and_then(|it| dense::encode(kind, it, None)) else {
-                continue;
-            };
-            let mut dense = Collection::from_packed(kind, &bytes, outline);
-            assert_eq!((dense.len(), dense.bytes()), (before.len(), before.bytes()));
-            for field in [&field[..], before.at(before.len() / 2).unwrap().0] {
-                assert_eq!([dense.clone().get(field), dense.get(field)], [before.get(field); 2]);
-            }
-            assert_eq!(dense.packed(), before.packed());
-            dense.apply(&edit);
-            assert_eq!((dense.packed(), dense.sum()), (packed.packed(), packed.sum()), "{kind:?}, {step}");
-            checked += 1;
-        }
-        assert!(checked > 40, "{kind:?} was dense {checked} times");
-    }
 }
 
 #[test]
@@ -95,24 +60,21 @@ fn a_large_list_of_integers_and_texts_agrees_with_a_vector() {
 }
 
 #[test]
-fn integers_take_about_the_memory_that_redis_needs_also_after_a_restart() {
-    // The first integer, and the bytes of one in an intset and in a listpack.
-    for (first, intset, listpack) in [(200, 2, 3), (1 << 30, 4, 6), (1 << 62, 8, 10)] {
-        let shapes =
-            [("SADD", 500), ("RPUSH", 100), ("RPUSH", 3000), ("HSET", 100), ("HSET", 1000), ("ZADD", 200)];
-        for (command, count) in shapes {
-            let words: String =
-                (0..count).map(|step: u64| format!(" {}", first + step * (1 + first / 4000))).collect();
-            let mut driver = Driver::new();
-            driver.effects(START, &format!("{command} key{words}"));
-            driver.effects(START, "EXPIRE key 100");
-            // Loading checks the state hash and the counts.
-            let restored = Driver::restored(&driver.snapshot());
-            assert_eq!(stored(&restored), stored(&driver));
-            let redis = 64 + count * if command == "SADD" { intset } else { listpack };
-            for bytes in [driver, restored].map(|it| it.machine.summary().databases[0].record_bytes) {
-                assert!(bytes <= redis * 13 / 10, "{command} of {count} from {first}: {bytes}, not {redis}");
-            }
+fn a_large_list_of_integers_takes_about_the_memory_that_redis_needs_also_after_a_restart() {
+    const COUNT: u64 = 3000;
+    // The first integer, and the bytes of one in a listpack.
+    for (first, listpack) in [(200, 3), (1 << 30, 6), (1 << 62, 10)] {
+        let words: String =
+            (0..COUNT).map(|step| format!(" {}", first + step * (1 + first / 4000))).collect();
+        let mut driver = Driver::new();
+        driver.effects(START, &format!("RPUSH key{words}"));
+        driver.effects(START, "EXPIRE key 100");
+        // Loading checks the state hash and the counts.
+        let restored = Driver::restored(&driver.snapshot());
+        assert_eq!(stored(&restored), stored(&driver));
+        let redis = 64 + COUNT * listpack;
+        for bytes in [driver, restored].map(|it| it.machine.summary().databases[0].record_bytes) {
+            assert!(bytes <= redis * 13 / 10, "from {first}: {bytes}, not {redis}");
         }
     }
 }
@@ -127,21 +89,4 @@ fn a_search_finds_elements_in_each_of_its_steps() {
     driver.effects(START, "LREM key 0 511");
     model.retain(|element| element != "511");
     assert!(stored(&driver).iter().map(|it| it.0).eq(model.iter().map(String::as_bytes)));
-}
-
-#[test]
-fn a_hot_key_stays_packed_until_others_take_its_slot() {
-    kv_values::tunable::use_small_limits();
-    for count in [100, 500] {
-        let members: String = (0..count).map(|member| format!(" {member}")).collect();
-        let mut driver = Driver::new();
-        driver.effects(START, &format!("SADD key{members}"));
-        driver.effects(START, "SREM key 7");
-        let hot = stored(&driver);
-        assert_eq!(hot.saved_bytes(), 0);
-        (0..9).for_each(|other| drop(driver.effects(START, &format!("SADD {other}{members}"))));
-        assert!(stored(&driver).saved_bytes() > 0 && stored(&driver) == hot);
-        let restored = Driver::restored(&driver.snapshot());
-        assert_eq!(restored.machine.summary().databases[0], driver.machine.summary().databases[0]);
-    }
 }
