@@ -11,7 +11,7 @@
 //! it, which is the room for the next one.
 //!
 //! A large disk has a second limit of the same kind, so that the log stays within the formula of
-//! the manual and a restart takes a bounded time.
+//! the manual, and within `snapshot_replay_ms` if that is set.
 //!
 //! A limit that depended on the free space alone would let writers run at full speed first, and
 //! nearly stop them for the rest of a long snapshot. A delay is at most 1 s, because a timeout is
@@ -200,12 +200,13 @@ pub fn log_limit(data_bytes: u64, snapshot_log_bytes: u64) -> u64 {
 }
 
 /// Returns the size at which a log like the present one, of `uncovered` bytes, makes a restart take
-/// twice as long as the load of a snapshot. A replay may always take the time `least`.
+/// twice as long as the load of a snapshot. A replay may always take the time `least`. If that is
+/// zero, there is no limit.
 pub fn replay_limit(uncovered: u64, time: RestartTime, least: Duration) -> u64 {
     // Data that has grown would also take longer to load.
     let allowed = least.max(2 * time.load.max(time.next_load) - time.load);
     // The beginning of a log says little about its rest.
-    if time.replay <= allowed / 4 || uncovered == 0 {
+    if least.is_zero() || time.replay <= allowed / 4 || uncovered == 0 {
         return u64::MAX;
     }
     (uncovered as f64 * allowed.div_duration_f64(time.replay)) as u64

@@ -215,6 +215,13 @@ fn a_small_disk_keeps_less_for_the_log() {
 }
 
 #[test]
+fn by_default_no_replay_is_too_long() {
+    let [load, replay] = [1, 3600].map(Duration::from_secs);
+    let time = RestartTime { load, replay, next_load: load };
+    assert_eq!(replay_limit(GIB, time, kv_config::Settings::default().snapshot_replay_ms), u64::MAX);
+}
+
+#[test]
 fn a_replay_may_take_as_long_as_the_load_of_the_snapshot() {
     let limit = |seconds: [u64; 3]| {
         let [load, replay, next_load] = seconds.map(Duration::from_secs);

@@ -233,7 +233,7 @@ fn ping_is_refused_as_reads_are_while_all_nodes_replay_except_at_the_sentinel_po
 /// The log has too few entries and bytes for any other rule.
 #[test]
 fn a_short_log_that_is_slow_to_replay_gets_a_snapshot_on_each_node() {
-    for (allowed_ms, is_due) in [(5, true), (2000, false)] {
+    for (allowed_ms, is_due) in [(5, true), (2000, false), (0, false)] {
         let settings = format!("snapshot_replay_ms={allowed_ms}");
         scenario(Layout { settings, ..Layout::default() }, |cluster| {
             let mut client = cluster.leader(0).connect();
