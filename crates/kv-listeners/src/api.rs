@@ -14,7 +14,7 @@ use kv_config::Settings;
 use kv_node::auth::users::Admission;
 use kv_node::forward::reads::LocalReads;
 use kv_node::group::cross_slot::CrossSlotCounters;
-use kv_node::group::{Answer, Answers, Census, Forwarding, MemoryLimit, RequestOptions, Sockets};
+use kv_node::group::{Answer, Answers, Forwarding, MemoryLimit, RequestOptions, RollCalls, Sockets};
 use kv_node::peers::broadcast::Heard;
 use kv_node::shards::Port;
 use kv_node::status::RedisReplicas;
@@ -173,7 +173,7 @@ pub trait Cluster: Send + Sync {
     /// Notes that [`Execute::users`] are those that the leader had at `as_of`.
     fn confirm_users(&self, as_of: Instant);
 
-    fn census(&self) -> &Census;
+    fn roll_calls(&self) -> &RollCalls;
 
     /// Whether the process has just resumed after a freeze.
     fn was_frozen(&self) -> bool;

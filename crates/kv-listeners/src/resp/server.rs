@@ -189,7 +189,7 @@ impl ServerHandle {
         if let Some(cluster) = state.node.cluster() {
             cluster.store().apply_events.wake();
             cluster.store().apply_events.shards.notify_one();
-            cluster.census().wanted.notify_one();
+            cluster.roll_calls().wanted.notify_one();
         }
     }
 }

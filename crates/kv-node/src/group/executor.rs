@@ -40,7 +40,7 @@ use super::eviction::Policy;
 use super::operation::{Answer, Operation};
 use super::presence::BlockedClients;
 use super::scripts::{Context, Texts, Trials};
-use super::{Group, census, from_read};
+use super::{Group, from_read, roll_calls};
 use old_members::Speculation;
 use replies::{Executed, Replies};
 use room::Room;
@@ -183,7 +183,7 @@ impl Executor<'_> {
             blocked_clients.begin_batch();
             let subscriber_counts = &mut self.subscriber_counts;
             let events = if dialect.has_events() { group.setting(EVENTS_SETTING) } else { None };
-            subscriber_counts.settled_round = group.census.settled_round();
+            subscriber_counts.settled_round = group.roll_calls.settled_round();
             subscriber_counts.events = Events(events.unwrap_or(0) as u16);
             self.room.begin(group, dialect);
             let bounds = Bounds { memory_bytes: self.room.limit, ..group.config.bounds };
@@ -601,8 +601,8 @@ impl JobBatch<'_> {
             *answer = match write_batch.take_stop() {
                 Some(Stop::Uncounted) => {
                     let round = write_batch.subscriber_counts_mut().map_or(0, |counts| counts.round());
-                    self.group.census.ask(round, self.group.round_trip());
-                    Err(census::POSTPONED)
+                    self.group.roll_calls.ask(round, self.group.round_trip());
+                    Err(roll_calls::POSTPONED)
                 }
                 Some(stop) => operation.stopped(stop),
                 None => Err(Error::from_reply(self.full_disk.unwrap_or_default())),
@@ -611,7 +611,7 @@ impl JobBatch<'_> {
         }
         if let Some(texts) = texts
             && self.full_disk.is_none()
-            && !census::is_postponed(answer)
+            && !roll_calls::is_postponed(answer)
         {
             // The client counts on them whatever has become of its script.
             redis::keep_scripts(write_batch, &texts);

@@ -15,14 +15,13 @@
 //! - `clock`: the time by which keys expire. `expiry`: their removal.
 //! - `versions`: what all members understand; `dialect`: what the log may therefore contain.
 //! - `memory`: `max_memory`; `eviction`; `budget`.
-//! - `presence`: the blocked clients of all nodes. `census`: the wait for their subscribers.
+//! - `presence`: the blocked clients of all nodes. `roll_calls`: the wait for subscribers.
 //! - `load`: the slots that are written most. `freshness`: whether its users are current.
 //! - `loading`, `watchdog`: whether this node can serve. `transfer`: a leader that cannot.
 //! - `gate`: holds writes during the last save of a node.
 //! - `throttle`: delays writes while a snapshot is late. `defragmenter`: its switch and figures.
 
 mod budget;
-mod census;
 mod clock;
 mod defragmenter;
 mod dialect;
@@ -41,6 +40,7 @@ mod options;
 mod permits;
 mod presence;
 mod reads;
+mod roll_calls;
 
 pub mod cross_slot;
 mod freezes;
@@ -86,7 +86,6 @@ use job::Job;
 use load::Load;
 use operation::BackgroundTask;
 
-pub use census::{Census, RollCall};
 pub(crate) use dialect::Dialect;
 pub use expiry::PERIOD as EXPIRY_PERIOD;
 pub use memory::MemoryLimit;
@@ -94,6 +93,7 @@ pub use operation::{Answer, Answers};
 pub(crate) use operation::{Operation, Operations};
 pub use options::{Forwarding, RequestOptions};
 pub use presence::{RequestIds, Sockets};
+pub use roll_calls::{RollCall, RollCalls};
 pub use scripts::Scripts;
 
 /// Batches that wait for the executor. Beyond it clients wait for room.
@@ -172,7 +172,7 @@ pub struct Group {
     measured: Spin<[Charge; 3]>,
     has_caught_up: AtomicBool,
     has_shared_keys: AtomicBool,
-    pub census: Census,
+    pub roll_calls: RollCalls,
     pub(crate) load: Load,
     pub throttle: throttle::Throttle,
     pub permits: permits::Permits,
@@ -212,7 +212,7 @@ impl Group {
             scripts,
             has_caught_up: AtomicBool::new(false),
             has_shared_keys: AtomicBool::new(false),
-            census: Census::default(),
+            roll_calls: RollCalls::default(),
             load: Load::new(),
             throttle: Default::default(),
             permits: Default::default(),
@@ -467,10 +467,10 @@ impl Group {
         }
         let mut finished = handle.wait(options.deadline);
         if let Ok((answers, _)) = &mut finished
-            && answers.pop_if(census::is_postponed).is_some()
+            && answers.pop_if(roll_calls::is_postponed).is_some()
             && answers.is_empty()
         {
-            self.census.wait(options.deadline);
+            self.roll_calls.wait(options.deadline);
             return Ok(None);
         }
         match finished {

@@ -289,7 +289,9 @@ fn keys_in_slot(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 
 /// The shared keys with their values. The selected database is that of the reserved keys.
 fn shared(batch: &WriteBatch<'_>) -> impl Iterator<Item = (Bytes, Bytes)> {
-    let keys = batch.keys(RESERVED, is_shared).unwrap_or_default();
+    let mut keys = batch.keys(RESERVED, is_shared).unwrap_or_default();
+    // A new shard admits clients from the first part of its copy on.
+    keys.sort_by_key(|key| key != reserved::USERS && reserved::name(reserved::SETTING, key).is_none());
     keys.into_iter().filter_map(|key| kept(batch, &key).map(|value| (key, value)))
 }
 

@@ -23,7 +23,7 @@ use kv_node::forward::leaders::LeaderCache;
 use kv_node::forward::reads::{FollowerReads, LocalReads};
 use kv_node::forward::scan::Scanner;
 use kv_node::group::cross_slot::CrossSlotCounters;
-use kv_node::group::{Answer, Answers, Census, Group, MemoryLimit, RequestOptions, Sockets};
+use kv_node::group::{Answer, Answers, Group, MemoryLimit, RequestOptions, RollCalls, Sockets};
 use kv_node::peers::broadcast::Heard;
 use kv_node::peers::connections::Peers;
 use kv_node::peers::health::FailureDetector;
@@ -251,8 +251,8 @@ impl Cluster for Api {
         self.group.confirm_users(as_of);
     }
 
-    fn census(&self) -> &Census {
-        &self.group.census
+    fn roll_calls(&self) -> &RollCalls {
+        &self.group.roll_calls
     }
 
     fn was_frozen(&self) -> bool {

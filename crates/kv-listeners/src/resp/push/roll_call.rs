@@ -1,4 +1,4 @@
-//! The roll call of a leader's [census](kv_node::group::Census): each node that is up reports its
+//! The [roll call](kv_node::group::RollCalls) of a leader: each node that is up reports its
 //! subscribers now, and not at its next renewal.
 
 use std::sync::Arc;
@@ -19,17 +19,17 @@ pub(in crate::resp) const REPORT: &str = "report";
 
 /// Calls the roll whenever a command waits for that, until the server stops.
 pub(in crate::resp) fn call_rolls(registrar: &Arc<Registrar>, other_nodes: &OtherNodes) {
-    let Some(census) = registrar.node.cluster().map(|it| it.census()) else { return };
+    let Some(roll_calls) = registrar.node.cluster().map(|it| it.roll_calls()) else { return };
     while !registrar.stop.has_begun() {
-        census.wanted.wait();
-        let Some(roll_call) = census.pending() else { continue };
+        roll_calls.wanted.wait();
+        let Some(roll_call) = roll_calls.pending() else { continue };
         let shard = registrar.node.routes().map(|routes| number(routes.own.shard.into()));
         let words: Vec<Bytes> = [REPORT.into()].into_iter().chain(shard).collect();
         let has_own = report(registrar, None, roll_call.deadline).is_ok();
         let answers = other_nodes.ask_all(|_| true, &words, roll_call.deadline);
         // A node that lacks the question, or has failed, reports by itself before the deadline.
         if has_own && !answers.iter().any(|(_, answer)| matches!(answer, Err(Silence::Older))) {
-            census.settle(roll_call);
+            roll_calls.settle(roll_call);
         }
     }
 }

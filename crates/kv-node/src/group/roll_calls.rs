@@ -1,4 +1,4 @@
-//! `Census`: a command that counts subscribers waits until the nodes have reported theirs.
+//! `RollCalls`: a command that counts subscribers waits until the nodes have reported theirs.
 //!
 //! Subscribers are no part of the state, so a new leader knows none of them.
 //!
@@ -41,7 +41,7 @@ pub struct RollCall {
 }
 
 #[derive(Default)]
-pub struct Census {
+pub struct RollCalls {
     /// The roll call of the newest round that a command has needed.
     newest: Spin<Option<RollCall>>,
     /// Relaxed: the queue of the executor orders the reports before the next command.
@@ -51,7 +51,7 @@ pub struct Census {
     pub wanted: Notify,
 }
 
-impl Census {
+impl RollCalls {
     #[inline]
     pub(super) fn settled_round(&self) -> u64 {
         self.settled_round.load(Ordering::Relaxed)
