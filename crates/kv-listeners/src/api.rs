@@ -170,6 +170,9 @@ pub trait Cluster: Send + Sync {
     /// See [`Group::lacks_shared_keys`](kv_node::group::Group::lacks_shared_keys).
     fn lacks_shared_keys(&self) -> bool;
 
+    /// See [`Group::knew_users`](kv_node::group::Group::knew_users).
+    fn knew_users(&self) -> bool;
+
     /// Notes that [`Execute::users`] are those that the leader had at `as_of`.
     fn confirm_users(&self, as_of: Instant);
 

@@ -345,7 +345,9 @@ impl Access {
     /// later, it goes on with these for what it answers itself.
     pub(super) fn knew_users(&self) -> bool {
         // Relaxed: the store has its own synchronization.
-        if !self.knew_users.load(Ordering::Relaxed) && self.node.knows_users() {
+        let has_caught_up =
+            || self.node.cluster().map_or_else(|| self.node.knows_users(), |it| it.knew_users());
+        if !self.knew_users.load(Ordering::Relaxed) && has_caught_up() {
             self.was_alone.store(self.node.routes().is_none(), Ordering::Relaxed);
             self.knew_users.store(true, Ordering::Relaxed);
         }
@@ -410,6 +412,11 @@ impl Access {
 
     /// The users as the leader knows them. It is asked also with `forward=off`.
     pub(super) fn newest_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
+        // The followers of a new shard get the users a moment after its leader.
+        let wait_until = deadline.min(self.login_deadline());
+        while self.is_new_shard() && time::now() + PAUSE < wait_until {
+            time::sleep(PAUSE);
+        }
         // Older members have no users. A node that is behind may know an old list of members.
         let has_none = !self.node.takes_programs();
         if self.is_new_shard() || (has_none && !self.knew_users()) {
@@ -427,7 +434,6 @@ impl Access {
             self.note_users(&users);
         } else if let Some(cluster) = self.node.cluster() {
             cluster.confirm_users(asked);
-            self.knew_users();
         }
         Ok(users)
     }

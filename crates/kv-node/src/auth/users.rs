@@ -151,7 +151,7 @@ impl Auth {
             if logs_in || users.default_user().is_open() { Admission::Admitted } else { Admission::Refused }
         };
         let is_current = self.group.knows_users();
-        let knew_users = self.group.has_caught_up_once() && !self.group.lacks_shared_keys();
+        let knew_users = self.group.knew_users();
         let own = match judge(&self.known_users()) {
             admission if knew_users && (admission == Admission::Admitted || login.is_none()) => admission,
             // The user may be new.

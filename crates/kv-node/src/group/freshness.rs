@@ -54,7 +54,7 @@ impl Freshness {
 
 impl Group {
     /// Whether the applied users lag behind the leader's by at most [`Group::max_lag`], and by no
-    /// gap. The failure detector calls it, too, so that it sees the gaps of a node without clients.
+    /// gap.
     #[inline]
     pub fn knows_users(&self) -> bool {
         let now = time::recent();
@@ -66,6 +66,19 @@ impl Group {
             self.freshness.doubt();
         }
         self.freshness.nanos(now) < self.freshness.fresh_until.load(Ordering::Relaxed)
+    }
+
+    /// Whether this node has had the users of its cluster at some time since its start.
+    pub fn knew_users(&self) -> bool {
+        self.has_caught_up_once() && !self.lacks_shared_keys()
+    }
+
+    /// Looks at a node that may have no clients. Its log had all entries of the leader at `as_of`.
+    pub(crate) fn observe_users(&self, as_of: Instant) {
+        // Both remember what they see.
+        self.knows_users();
+        self.knew_users();
+        self.confirm_users(as_of);
     }
 
     /// Notes that this node has applied the users that the leader had at `as_of`.

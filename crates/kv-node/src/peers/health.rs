@@ -358,8 +358,7 @@ impl FailureDetector {
                 }
             });
             self.measure_lags(report.as_deref(), asked);
-            self.group.knows_users();
-            self.group.confirm_users(self.observed.lock(|observed| observed.own_lag.current_at()));
+            self.group.observe_users(self.observed.lock(|observed| observed.own_lag.current_at()));
             self.group.stop.tick(pause);
         }
     }

@@ -247,6 +247,10 @@ impl Cluster for Api {
         self.group.lacks_shared_keys()
     }
 
+    fn knew_users(&self) -> bool {
+        self.group.knew_users()
+    }
+
     fn confirm_users(&self, as_of: Instant) {
         self.group.confirm_users(as_of);
     }

@@ -122,7 +122,7 @@ fn a_node_that_loads_beside_a_leader_accepts_logins() {
 
 #[test]
 fn a_node_that_returns_from_a_gap_trusts_no_old_password() {
-    let size = Size { per_byte: LOAD_TIME / 200_000, per_entry: Duration::ZERO, longest: LOAD_TIME };
+    let size = Size { per_byte: SECOND / 100_000, per_entry: Duration::ZERO, longest: SECOND };
     let settings = "snapshot_log_bytes=64KiB trailing_entries=0".to_owned();
     for is_frozen in [true, false] {
         scenario(Layout { size, settings: settings.clone(), ..Layout::default() }, |cluster| {
@@ -134,9 +134,9 @@ fn a_node_that_returns_from_a_gap_trusts_no_old_password() {
                 cluster.isolate(&node)
             }
             let mut admin = lock(cluster);
-            for _ in 0..3 {
-                admin.call(&format!("SET large {}", "x".repeat(150_000)));
-                time::sleep(LOAD_TIME);
+            for _ in 0..30 {
+                admin.call(&format!("SET large {}", "x".repeat(100_000)));
+                time::sleep(2 * SECOND);
             }
             if is_frozen {
                 node.thaw()

@@ -227,6 +227,8 @@ fn a_move_pauses_no_request_for_more_than_100_ms_and_three_commits() {
 #[test]
 fn writers_that_outrun_a_move_are_not_paused_for_long() {
     two_shards("", |cluster, [mut source, _]| {
+        // Each piece of a pipeline would be a batch, with a pause of its own.
+        network::set_splits(false);
         source.call("SETRANGE a 60000 x");
         set_apart(cluster, 128 << 10);
         let copies: String = (0..6).map(|key| format!("COPY a {{a}}{key} REPLACE\n")).collect();
