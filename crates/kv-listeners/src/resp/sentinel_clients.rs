@@ -11,11 +11,11 @@ use fiber_runtime::time;
 const LINGER: Duration = Duration::from_secs(10);
 
 /// A connection holds one from its first question for the master on.
-pub(super) type Presence = Arc<()>;
+pub(super) type Token = Arc<()>;
 
 #[derive(Default)]
 pub(super) struct SentinelClients {
-    presence: Presence,
+    token: Token,
     /// When this node has last had such a client.
     seen: Spin<Option<Instant>>,
     /// The connections below this ID were open while the cluster had Sentinel clients. Some
@@ -26,9 +26,9 @@ pub(super) struct SentinelClients {
 
 impl SentinelClients {
     /// Notes a question for the master.
-    pub(super) fn note_question(&self) -> Presence {
+    pub(super) fn note_question(&self) -> Token {
         self.note_client();
-        Arc::clone(&self.presence)
+        Arc::clone(&self.token)
     }
 
     pub(super) fn note_client(&self) {
@@ -38,7 +38,7 @@ impl SentinelClients {
 
     /// Whether a connection that has asked is still open.
     pub(super) fn is_connected(&self) -> bool {
-        Arc::strong_count(&self.presence) > 1
+        Arc::strong_count(&self.token) > 1
     }
 
     /// Whether this node has had a Sentinel client lately.

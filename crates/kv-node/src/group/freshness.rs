@@ -15,8 +15,8 @@ pub(super) struct Freshness {
     origin: Instant,
     /// The last time at which the node was seen in a gap.
     doubted: Spin<Instant>,
-    /// In nanoseconds since `origin`. It changes under the lock of `doubted`. Relaxed: the store has
-    /// its own synchronization.
+    /// In nanoseconds since `origin`. It changes under the lock of `doubted`. Relaxed: the store
+    /// has its own synchronization.
     fresh_until: AtomicU64,
 }
 

@@ -50,7 +50,7 @@ use super::ports::PortKind;
 use super::push::tracking::Tracking;
 use super::rdb_file::Save;
 use super::replication::Handshake;
-use super::sentinel_clients::Presence;
+use super::sentinel_clients::Token;
 use super::state::ServerState;
 use crate::listener::Connection;
 
@@ -137,7 +137,7 @@ pub(super) struct Session {
     pub(super) pipeline: Pipeline,
     pub(super) handshake: Handshake,
     /// There since it has asked for the master.
-    as_sentinel_client: Option<Presence>,
+    as_sentinel_client: Option<Token>,
 }
 
 impl Session {
