@@ -62,6 +62,8 @@ pub(crate) const FAULTS: [Fault; 28] = [
         harm_links(cluster, machine, |cluster, machine, it| {
             defects::lose_packets(cluster, machine, it, percent)
         });
+        // All losses of a packet are drawn when it is sent, and would outlast the fault.
+        cluster.reset_connections(machine);
     }),
     fault("narrow-links", |cluster, machine| {
         let rate = pick(&[200_000, 1_000_000]);
