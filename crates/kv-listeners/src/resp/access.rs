@@ -132,7 +132,7 @@ impl Login {
     /// Returns the login of a new connection.
     pub(super) fn new(access: &Access) -> Login {
         // In this order, because the node may catch up in between.
-        let is_current = access.node.knows_users();
+        let is_current = access.node.knows_users() || access.refresh_for_open_login();
         let users = access.users();
         let user = Arc::clone(users.default_user());
         let is_known = is_current && user.is_open();
@@ -387,6 +387,16 @@ impl Access {
 
     fn conf_password(&self) -> Password {
         self.password.lock(|password| password.clone())
+    }
+
+    /// Asks the leader for the users, if that may show that a new client needs no password. Such a
+    /// client stays logged in when a password is set later. Returns whether it has answered.
+    #[cold]
+    fn refresh_for_open_login(&self) -> bool {
+        self.knew_users()
+            && self.node.cluster().is_some_and(|it| it.reaches_leader())
+            && self.users().default_user().is_open()
+            && self.newest_users(self.login_deadline()).is_ok()
     }
 
     /// The users that decide a login. A node that starts waits for them until `deadline`, because

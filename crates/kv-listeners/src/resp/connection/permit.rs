@@ -9,7 +9,7 @@ use kv_store::acl::Directory;
 use kv_store::redis::spec::{
     ALLOW_BUSY, DIAGNOSTIC, INTERNAL, LOADING, NO_AUTH, READONLY, SKIP_MONITOR, WRITE,
 };
-use kv_store::redis::{self, Client, Cluster, Local, Run, Spec};
+use kv_store::redis::{self, Acl, Client, Cluster, Config, Local, Run, Spec};
 
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
@@ -234,11 +234,22 @@ impl ClientConnection<'_> {
     /// that is behind. What the connection answers itself works without them, unless it shows or
     /// changes what belongs to others.
     fn needs_newest_users(&self, spec: &Spec) -> bool {
+        // Without a leader, a node that has known the users goes on with them.
+        let may_be_outdated = || {
+            let has_leader = self.server.node.cluster().is_some_and(|it| it.reaches_leader());
+            !self.knew_users || (!self.has_newest_users && has_leader)
+        };
         match spec.run {
-            Run::Local(Local::Subscribe(_) | Local::Cluster(Cluster::CountKeys | Cluster::GetKeys)) => true,
-            Run::Local(Local::Client(Client::Tracking)) => !self.knew_users,
+            // These wait for a leader, so the users of a node without one must not decide.
+            Run::Local(
+                Local::Subscribe(_)
+                | Local::Cluster(Cluster::CountKeys | Cluster::GetKeys)
+                | Local::Config(Config::Set)
+                | Local::Acl(Acl::SetUser | Acl::DelUser | Acl::List | Acl::Users | Acl::GetUser | Acl::DryRun),
+            ) => true,
+            Run::Local(Local::Client(Client::Tracking)) => may_be_outdated(),
             Run::Local(_) | Run::Plain(_) => {
-                !spec.has(DIAGNOSTIC) && spec.is_in("dangerous") && !self.knew_users
+                !spec.has(DIAGNOSTIC) && spec.is_in("dangerous") && may_be_outdated()
             }
             // Nothing but this node's own state can answer it, and that is as old as its users.
             Run::Read(_) if self.session.local_reads.is_some() && self.knew_users => {

@@ -144,13 +144,27 @@ fn a_node_that_returns_from_a_gap_trusts_no_old_password() {
                 cluster.reconnect(&node)
             }
             while cluster.members(0).iter().any(|it| it.readiness().is_err()) {
-                let reply = node.connect().call("GET k");
-                assert!(reply.error_code().is_some(), "a stranger gets {reply:?}");
+                for request in ["ACL SETUSER eve on nopass", "CONFIG SET maxmemory 1", "GET k"] {
+                    let reply = node.connect().call(request);
+                    assert!(reply.error_code().is_some(), "a stranger gets {reply:?} for {request}");
+                }
                 time::sleep(SECOND / 100);
             }
             assert!(trace::count("installed a snapshot") > 0);
         });
     }
+}
+
+#[test]
+fn connections_of_the_first_moments_stay_logged_in_when_the_first_password_is_set() {
+    scenario(Layout { nodes: 1, ..Layout::default() }, |cluster| {
+        let node = cluster.leader(0);
+        restart(cluster, &node);
+        cluster.await_health();
+        let [mut idle, mut admin] = [(); 2].map(|()| node.connect());
+        assert_eq!(admin.call("PING\nACL SETUSER default >admin").text(), "OK");
+        assert_eq!([admin.call("GET k"), idle.call("GET k")], [Value::Null, Value::Null]);
+    });
 }
 
 #[test]
