@@ -19,8 +19,6 @@ use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::time;
 use kv_config::Password;
-use kv_node::group::RequestOptions;
-use kv_node::shards::Port;
 use kv_protocol::command::{Error, Program, Refusal};
 use kv_protocol::slots::FIRST_SHARD;
 use kv_store::acl::{Cache, DEFAULT, Denied, Directory, User, record};
@@ -434,9 +432,10 @@ impl Access {
         } else if has_none {
             return Ok(self.users());
         }
-        let options = RequestOptions::until(deadline);
-        let run = |program| self.node.run(&[program], &options, Port::Plain).pop();
-        let run = |program| run(program).expect("each program has an answer");
+        let run = |program| match self.node.cluster() {
+            Some(cluster) => cluster.run_in(None, program, deadline),
+            None => self.node.run_one(program, deadline),
+        };
         let asked = time::now();
         let conf = self.conf_password();
         let users = record::newest(run, &conf, &self.users())?;

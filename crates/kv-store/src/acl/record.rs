@@ -28,12 +28,15 @@ pub fn newest(
 ) -> Result<Arc<Directory>, Error> {
     let mut start = call("GETRANGE", None);
     start.words.extend(["0".into(), GENERATION_END.into()]);
-    let generation = match run(Program::Single(start))? {
-        Reply::Bulk(start) if start.is_empty() => Ok(0),
-        Reply::Bulk(start) => take_generation(&mut &start[..]),
-        reply => return Err(unexpected(&reply)),
+    let generation = match run(Program::Single(start)) {
+        Ok(Reply::Bulk(start)) if start.is_empty() => Some(0),
+        Ok(Reply::Bulk(start)) => take_generation(&mut &start[..]).ok(),
+        Ok(reply) => return Err(unexpected(&reply)),
+        // From a caller that names no shard, a leader of 0.5.0 with shards takes only `GET`.
+        Err(Error::Migrating { .. }) => None,
+        Err(error) => return Err(error),
     };
-    if generation.is_ok_and(|it| it == known.generation) && known.is_readable() {
+    if generation == Some(known.generation) && known.is_readable() {
         return Ok(Arc::clone(known));
     }
     let record = match run(Program::Single(call("GET", None)))? {
