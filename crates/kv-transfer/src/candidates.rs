@@ -102,7 +102,7 @@ pub(crate) fn check_directory(
         let both = Candidates::new(&rdb, files);
         if !both.is_rdb_newer() {
             warnings.push(format!("the directory has {both}: the older RDB file is left out"));
-        } else if has_usual && !rdb.ends_with(USUAL_NAME) && !shares_a_key(&rdb, replayed) {
+        } else if has_usual && !rdb.ends_with(USUAL_NAME) && is_unrelated(&rdb, replayed) {
             warnings
                 .push(format!("{} shares no key with the append-only files, and is left out", rdb.display()));
         } else if !both.have_same_keys(replayed) {
@@ -126,19 +126,32 @@ fn is_temporary(path: &Path) -> bool {
     numbers.is_some_and(|numbers| numbers.split('.').all(|number| number.parse::<u64>().is_ok()))
 }
 
-/// Whether the readable part of an RDB file has the name of a key of `replayed`.
-fn shares_a_key(rdb: &Path, replayed: &File) -> bool {
-    let own: HashSet<u64> = names(replayed).collect();
-    File::open(rdb).is_ok_and(|file| names(&file).any(|name| own.contains(&name)))
+/// Whether an RDB file is known to have no key of `replayed`, which has some.
+fn is_unrelated(rdb: &Path, replayed: &File) -> bool {
+    let mut own = HashSet::new();
+    let has_own = all_names(replayed, |name| {
+        own.insert(name);
+        true
+    });
+    has_own && !own.is_empty() && File::open(rdb).is_ok_and(|file| all_names(&file, |it| !own.contains(&it)))
 }
 
-/// Returns a hash for each key of an RDB file, up to its first damage.
-fn names(mut file: &File) -> impl Iterator<Item = u64> {
-    let mut reader = file.rewind().ok().and_then(|()| Reader::new(BufReader::new(file)).ok());
-    std::iter::from_fn(move || reader.as_mut()?.next().ok()?).filter_map(|part| match part {
-        Part::Key { database, key, .. } => Some(hash((database, key))),
-        _ => None,
-    })
+/// Whether an RDB file can be read to its end, and the hash of each of its keys `fits`.
+fn all_names(mut file: &File, mut fits: impl FnMut(u64) -> bool) -> bool {
+    let Some(mut reader) = file.rewind().ok().and_then(|()| Reader::new(BufReader::new(file)).ok()) else {
+        return false;
+    };
+    loop {
+        match reader.next() {
+            Ok(Some(Part::Key { database, key, .. })) => {
+                if !fits(hash((database, key))) {
+                    return false;
+                }
+            }
+            Ok(Some(_)) => {}
+            end => return end.is_ok(),
+        }
+    }
 }
 
 fn changed(path: &Path) -> Option<Timestamp> {
