@@ -110,6 +110,9 @@ fn converse(
         let (scalars, questions): (Vec<_>, _) = groups.iter().map(|group| question(group)).unzip();
         let request = Questions { questions, loopback: loopback.cloned() };
         let Answers { answers } = decode(call(request.encode_to_vec().into())?)?;
+        if answers.len() != scalars.len() {
+            return Err(Status::invalid_argument("the comparison lacks answers").into());
+        }
         let outcomes = scalars.iter().zip(&answers).map(|(scalar, answer)| outcome(scalar, answer));
         Ok(outcomes.collect::<Result<_, _>>()?)
     };
