@@ -306,6 +306,13 @@ def other_files(machine: Machine, program: str) -> None:
     add("temp-4711.rdb", "short")
     expect(moon, 0, "cache.rdb shares no key", "import", redis.directory)
     assert held(moon.client()) == {(0, "short"): "1"}
+    add("damaged.rdb", "another")
+    damaged = redis.directory / "damaged.rdb"
+    changed = damaged.stat().st_mtime
+    os.truncate(damaged, 20)
+    os.utime(damaged, (changed, changed))
+    expect(moon, 1, "have different keys", "import", "--force", redis.directory)
+    damaged.unlink()
     add("renamed.rdb", "short")
     expect(moon, 1, "have different keys", "import", "--force", redis.directory)
     for name in ("renamed.rdb", "dump.rdb"):

@@ -276,6 +276,12 @@ fn a_node_that_loads_reports_what_the_cluster_has_or_nothing() {
             admin.call(&["PUBLISH filler x"; 200].join("\n"));
             admin.call("SET k v\nCONFIG SET maxmemory-policy allkeys-lru notify-keyspace-events KEA");
             let digest = admin.call("SCRIPT LOAD \"return 1\"").text().to_owned();
+            let library = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
+            let length = library.len();
+            admin.send_bytes(
+                format!("*3\r\n$8\r\nFUNCTION\r\n$4\r\nLOAD\r\n${length}\r\n{library}\r\n").as_bytes(),
+            );
+            assert_eq!(admin.reply().text(), "lib");
             let mut other = cluster.leader(0).connect();
             other.call("CLIENT SETNAME elsewhere\nSUBSCRIBE news");
             let mut blocked = cluster.leader(0).connect();
