@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kv_protocol::command::edit::{Edit, Kind};
+use kv_protocol::command::edit::Edit;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::slots::{Slots, slot};
@@ -121,20 +121,20 @@ impl<'a> Mirror<'a> {
     }
 
     fn add_collection(&mut self, database: u8, key: &Bytes, collection: &Collection) -> Result<(), String> {
+        const STEP_RECORDS: usize = 1024;
         self.outbox.add(&Effect::Remove { database, key: key.clone() })?;
         let kind = collection.kind();
         let effect = |edits: Vec<u8>| Effect::Edit { database, key: key.clone(), kind, edits: edits.into() };
         let mut edits = Vec::new();
-        for (rank, (field, value)) in collection.iter().enumerate() {
-            if edits.len() >= PART_BYTES.get() {
-                self.outbox.add(&effect(std::mem::take(&mut edits)))?;
+        for start in (0..collection.len()).step_by(STEP_RECORDS) {
+            // The clone frees the records that it decodes.
+            let clone = collection.clone();
+            for (rank, (field, value)) in (start..).zip(clone.range(start..start + STEP_RECORDS)) {
+                if edits.len() >= PART_BYTES.get() {
+                    self.outbox.add(&effect(std::mem::take(&mut edits)))?;
+                }
+                Edit::addition(kind, rank, field, value).put(&mut edits);
             }
-            let edit = if kind == Kind::List {
-                Edit::Insert { rank, element: field }
-            } else {
-                Edit::Put { field, value }
-            };
-            edit.put(&mut edits);
         }
         self.outbox.add(&effect(edits))
     }
@@ -179,6 +179,7 @@ fn is_same(sent: Value, value: &Value, time: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use kv_values::value::Kind;
     use kv_values::value::record::with_deadline;
 
     use super::*;

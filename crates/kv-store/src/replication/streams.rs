@@ -49,9 +49,9 @@ impl<'a> Touched<'a> {
 
     /// The entries that the replica needs and does not have.
     fn additions(&self, old: Stream<'_>, new: Stream<'_>) -> BTreeSet<Id> {
-        let present = self.entries.iter().copied().filter(|id| new.entry(*id).is_some());
+        let present = self.entries.iter().copied().filter(|id| new.has_entry(*id));
         let pending = self.pending.iter().filter(|(group, id)| new.pending(group, *id).is_some());
-        present.chain(pending.map(|(_, id)| *id).filter(|id| old.entry(*id).is_none())).collect()
+        present.chain(pending.map(|(_, id)| *id).filter(|id| !old.has_entry(*id))).collect()
     }
 }
 
@@ -77,7 +77,10 @@ pub(super) fn write(commands: &mut Commands<impl Write>, key: &[u8], new: Stream
     // No other command makes a stream without an entry.
     commands.put(&[b"XGROUP", b"CREATE", key, b"", b"0", b"MKSTREAM"])?;
     commands.put(&[b"XGROUP", b"DESTROY", key, b""])?;
-    let touched = Touched::of(new.0.iter().map(|(field, _)| field));
+    let entries = new.ranks(Id::ZERO, Id::MAX);
+    let others = new.0.range(0..entries.start).chain(new.0.range(entries.end..usize::MAX));
+    let mut touched = Touched::of(others.map(|(field, _)| field));
+    new.in_steps(100, |step| touched.entries.extend(step.iter().map(|(id, _)| *id)));
     write_changes(commands, key, Stream(&Collection::new(Kind::Stream)), new, &touched)
 }
 
@@ -90,13 +93,16 @@ fn write_changes(
 ) -> io::Result<()> {
     let additions = touched.additions(old, new);
     for id in &additions {
-        let texts =
-            new.entry(*id).map_or(vec![&b""[..]; 2], |pairs| pairs.flat_map(<[&[u8]; 2]>::from).collect());
+        // The clone frees the entry that it decodes.
+        let clone = new.0.clone();
+        let texts = Stream(&clone)
+            .entry(*id)
+            .map_or(vec![&b""[..]; 2], |pairs| pairs.flat_map(<[&[u8]; 2]>::from).collect());
         commands.put(&[&[b"XADD", key, &text(id)], &texts[..]].concat())?;
     }
     write_groups(commands, key, old, new, touched)?;
-    let had = touched.entries.iter().filter(|id| old.entry(**id).is_some());
-    let gone: BTreeSet<Id> = had.chain(&additions).copied().filter(|id| new.entry(*id).is_none()).collect();
+    let had = touched.entries.iter().filter(|id| old.has_entry(**id));
+    let gone: BTreeSet<Id> = had.chain(&additions).copied().filter(|id| !new.has_entry(*id)).collect();
     let first = if new.len() == 0 { Id::MAX } else { new.first() };
     if new.len() == 0 && !gone.is_empty() {
         commands.put(&[b"XTRIM", key, b"MAXLEN", b"0"])?;

@@ -19,7 +19,7 @@ use super::{Kind, Mover, Pace, Progress};
 const BACKWARD_STEP: usize = 64;
 
 /// The adjacent records that are removed between two yields. [`TURN_FIELDS`] applies to records
-/// that each need a search.
+/// that each may need a search.
 const TURN_RECORDS: usize = 8192;
 const TURN_FIELDS: usize = 512;
 
@@ -34,14 +34,14 @@ pub struct Collection {
 enum Form {
     Packed(Shared<Packed>),
     Large(Shared<Large>),
-    List(Box<List>),
+    Coded(Box<Coded>),
     Writer(Box<Writer>),
     Bookmark(Shared<Bookmark>),
 }
 
-/// A large list. It keeps the text of the integers that were read until its next edit. A clone does
-/// not, so the store holds no text, and a long walk reads each part from a new clone.
-struct List {
+/// A large list or a stream. It keeps the text that reads have decoded until its next edit. A clone
+/// does not, so the store holds no text, and a long walk reads each part from a new clone.
+struct Coded {
     large: Shared<Large>,
     texts: Arena,
 }
@@ -50,7 +50,7 @@ impl Form {
     #[inline]
     fn large(kind: Kind, large: Shared<Large>) -> Form {
         match kind {
-            Kind::List => Form::List(Box::new(List { large, texts: Arena::default() })),
+            Kind::List | Kind::Stream => Form::Coded(Box::new(Coded { large, texts: Arena::default() })),
             _ => Form::Large(large),
         }
     }
@@ -62,7 +62,7 @@ impl Clone for Form {
         match self {
             Form::Packed(packed) => Form::Packed(packed.clone()),
             Form::Large(large) => Form::Large(large.clone()),
-            Form::List(list) => Form::large(Kind::List, list.large.clone()),
+            Form::Coded(coded) => Form::large(Kind::List, coded.large.clone()),
             Form::Writer(writer) => Form::Large(writer.large.clone()),
             Form::Bookmark(bookmark) => Form::Bookmark(bookmark.clone()),
         }
@@ -136,7 +136,12 @@ impl Collection {
     }
 
     #[inline]
-    fn as_large(&self) -> Option<&Large> {
+    fn texts(&self) -> Option<&Arena> {
+        if let Form::Coded(coded) = &self.form { Some(&coded.texts) } else { None }
+    }
+
+    #[inline]
+    pub(super) fn as_large(&self) -> Option<&Large> {
         if let Layout::Large(large) = self.layout() { Some(large) } else { None }
     }
 
@@ -145,7 +150,7 @@ impl Collection {
         match &self.form {
             Form::Packed(packed) => Layout::Packed(packed),
             Form::Large(large) => Layout::Large(large),
-            Form::List(list) => Layout::Large(&list.large),
+            Form::Coded(coded) => Layout::Large(&coded.large),
             Form::Writer(writer) => Layout::Large(&writer.large),
             Form::Bookmark(bookmark) => Layout::Large(bookmark.borrowed()),
         }
@@ -157,7 +162,7 @@ impl Collection {
         match &self.form {
             Form::Packed(own) => packed(own),
             Form::Large(own) => large(own),
-            Form::List(list) => large(&list.large),
+            Form::Coded(coded) => large(&coded.large),
             Form::Writer(writer) => large(&writer.large),
             Form::Bookmark(bookmark) => known(&bookmark.totals),
         }
@@ -225,7 +230,7 @@ impl Collection {
         match &mut self.form {
             Form::Packed(packed) => packed.bytes().len(),
             Form::Large(large) => take(large),
-            Form::List(list) => take(&mut list.large),
+            Form::Coded(coded) => take(&mut coded.large),
             Form::Writer(writer) => std::mem::take(&mut writer.allocated),
             Form::Bookmark(_) => 0,
         }
@@ -256,7 +261,7 @@ impl Collection {
     pub(super) fn value(&self, found: &Found) -> Option<&[u8]> {
         match (self.layout(), found) {
             (Layout::Packed(packed), Found::Packed(span)) => packed.value(span),
-            (Layout::Large(large), Found::Large(found)) => large.value(found),
+            (Layout::Large(large), Found::Large(found)) => large.value(found, self.texts()),
             _ => unreachable!("{self:?} has changed since the search"),
         }
     }
@@ -276,9 +281,8 @@ impl Collection {
     pub fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = Record<'_>> {
         let packed = self.as_packed().map_or(Records(&[]), |packed| packed.records_from(ranks.start));
         let mut packed = packed.take(ranks.len());
-        let texts = if let Form::List(list) = &self.form { Some(&list.texts) } else { None };
         let mut large =
-            self.as_large().map(|large| large.range(ranks.start..ranks.end.min(large.len()), texts));
+            self.as_large().map(|large| large.range(ranks.start..ranks.end.min(large.len()), self.texts()));
         std::iter::from_fn(move || if let Some(large) = &mut large { large.next() } else { packed.next() })
     }
 
@@ -561,10 +565,11 @@ impl Collection {
             }
             Kind::Hash | Kind::Set | Kind::SortedSet => self.delete_at(ranks),
             Kind::List | Kind::Stream | Kind::Pieces => {
+                let step = if self.kind == Kind::Stream { TURN_FIELDS } else { TURN_RECORDS };
                 let mut end = ranks.end;
-                while end - ranks.start > TURN_RECORDS {
-                    self.grown().splice(end - TURN_RECORDS..end, None);
-                    end -= TURN_RECORDS;
+                while end - ranks.start > step {
+                    self.grown().splice(end - step..end, None);
+                    end -= step;
                     fiber_runtime::yield_now();
                 }
                 self.grown().splice(ranks.start..end, element);
@@ -587,14 +592,14 @@ impl Collection {
     /// Makes it large, its own, and without a journal.
     #[inline(always)]
     fn grown(&mut self) -> &mut Large {
-        if !matches!(self.form, Form::Large(_) | Form::List(_)) {
+        if !matches!(self.form, Form::Large(_) | Form::Coded(_)) {
             self.form = Form::large(self.kind, self.to_large());
         }
         Shared::make_mut(match &mut self.form {
             Form::Large(large) => large,
-            Form::List(list) => {
-                list.texts.clear();
-                &mut list.large
+            Form::Coded(coded) => {
+                coded.texts.clear();
+                &mut coded.large
             }
             _ => unreachable!("it was made large"),
         })
@@ -610,7 +615,7 @@ impl Collection {
                 large.to_large()
             }
             Form::Large(large) => large.clone(),
-            Form::List(list) => list.large.clone(),
+            Form::Coded(coded) => coded.large.clone(),
             Form::Writer(writer) => {
                 let mut large = Large::clone(&writer.large);
                 large.allocated += writer.allocated;
@@ -658,7 +663,7 @@ impl Collection {
     #[inline]
     pub(crate) fn rest(&mut self) {
         let bookmark = match &mut self.form {
-            Form::Packed(_) | Form::List(_) | Form::Bookmark(_) => return,
+            Form::Packed(_) | Form::Coded(_) | Form::Bookmark(_) => return,
             Form::Large(large) => Bookmark::first(large),
             Form::Writer(writer) => writer.bookmark(),
         };
@@ -682,9 +687,9 @@ impl Collection {
         match &mut self.form {
             Form::Packed(packed) => Packed::relocate(packed, mover),
             Form::Large(large) => Large::relocate(large, progress, mover),
-            Form::List(list) => {
-                Large::relocate(&mut list.large, progress, mover);
-                if mover.takes::<List>(list) {
+            Form::Coded(coded) => {
+                Large::relocate(&mut coded.large, progress, mover);
+                if mover.takes::<Coded>(coded) {
                     self.form = self.form.clone();
                 }
             }

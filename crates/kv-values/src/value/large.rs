@@ -5,12 +5,14 @@
 //! | hash | hash of the field, field → value | deadline, field; only for fields that expire |
 //! | set | hash of the member, member | |
 //! | sorted set | hash of the member, member → score | score, member |
-//! | list, stream, long string | | the records |
+//! | stream | its pending entries by [time](deliveries) | the records |
+//! | list, long string | | the records |
 //!
 //! The hash is that of `SCAN`, so the order and the cursors depend on the contents alone. The trees
 //! of a hash may also have fields that have [expired](expiry).
 
 mod bulk;
+mod deliveries;
 mod expiry;
 mod ranges;
 
@@ -24,10 +26,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::allocation::{SHARED_BYTES, Shared, allocation_bytes};
 use super::arena::Arena;
 use super::record::{self, Record};
-use super::tree::{Position, Tree};
+use super::tree::{Form, Position, Tree};
 use super::{Kind, Mover, Progress};
 use crate::checksum::checksum;
 pub(super) use bulk::Additions;
+use deliveries::{delivery_key, reindex};
 use expiry::Expiry;
 pub(super) use ranges::is_worth_a_pass;
 
@@ -47,7 +50,8 @@ pub(super) struct Large {
     ordered: Tree,
     /// Only for a hash whose `ordered` has records.
     expiry: Option<Box<Expiry>>,
-    /// The bytes of the packed records in both trees.
+    /// The bytes of the packed records in both trees, without the index of a stream. It does not
+    /// depend on the [forms](Form) of the leaves.
     pub(super) bytes: usize,
     /// The sum of the hashes of the records; for a list, of the pairs of neighbours. It does not
     /// depend on the shape of the trees.
@@ -260,9 +264,10 @@ impl Large {
         Found { is_masked: self.expiry.as_deref().is_some_and(masks), position, key }
     }
 
+    /// A stream needs `texts`, see [`Tree::elements`].
     #[inline]
-    pub(super) fn value(&self, found: &Found) -> Option<&[u8]> {
-        if found.is_masked { None } else { self.fields().value(&found.position) }
+    pub(super) fn value<'a>(&'a self, found: &Found, texts: Option<&'a Arena>) -> Option<&'a [u8]> {
+        if found.is_masked { None } else { self.fields().value_with(&found.position, texts) }
     }
 
     /// See [`Collection::rank`](super::Collection::rank).
@@ -274,7 +279,7 @@ impl Large {
         }
     }
 
-    /// A list needs `texts`, see [`Tree::elements`].
+    /// A list or a stream needs `texts`, see [`Tree::elements`].
     #[inline]
     pub(super) fn range<'a>(
         &'a self,
@@ -318,7 +323,8 @@ impl Large {
 
     /// As [`Large::set`], for a field that is not masked and does not become so.
     fn set_found(&mut self, found: &Found, field: &[u8], value: Option<&[u8]>, undo: Option<&mut Vec<u8>>) {
-        let old = self.value(found);
+        let texts = Arena::default();
+        let old = self.value(found, Some(&texts));
         if old == value {
             return;
         }
@@ -335,9 +341,16 @@ impl Large {
         let added = value.map(share).unwrap_or_default();
         let old_ordinal = old.and_then(|old| ordinal(self.kind, old));
         let new_ordinal = value.and_then(|value| ordinal(self.kind, value));
+        let new = value.map(|value| (own, value));
 
+        let mut form = Form::Records;
+        if self.kind == Kind::Stream {
+            form = new.map_or(form, Form::in_stream);
+            let old_key = old.and_then(|old| delivery_key((field, old)));
+            self.allocated += reindex(&mut self.by_hash, old_key, new.and_then(delivery_key));
+        }
         let tree = if self.is_hashed() { &mut self.by_hash } else { &mut self.ordered };
-        self.allocated += tree.set(&found.position, value.map(|value| (own, value)));
+        self.allocated += tree.set_as(&found.position, new, form);
         self.count(removed, added);
         if old_ordinal != new_ordinal {
             self.reorder(field, old_ordinal, new_ordinal);
@@ -371,8 +384,10 @@ impl Large {
             Kind::List => self.splice_list(ranks, element.map(|element| (element, &[][..]))),
             Kind::Stream | Kind::Pieces => {
                 let mut removed = Share::default();
-                for record in self.ordered.range(ranks.clone()) {
+                for record in self.ordered.elements(ranks.clone(), Some(&Arena::default())) {
                     removed.add(hash(record), record::size(record));
+                    let key = delivery_key(record).filter(|_| self.kind == Kind::Stream);
+                    self.allocated += reindex(&mut self.by_hash, key, None);
                 }
                 self.allocated += self.ordered.splice(ranks, None);
                 self.count(removed, Share::default());
@@ -423,7 +438,7 @@ impl Large {
             self.last_hash = added.last_hash;
         }
         let neighbour_bytes = hashed_bytes - removed.share.bytes;
-        self.allocated += neighbour_bytes + self.ordered.splice_as(ranks, new, true);
+        self.allocated += neighbour_bytes + self.ordered.splice_as(ranks, new, Form::Integers);
         self.count(removed.share, added.share);
     }
 

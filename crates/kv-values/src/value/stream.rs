@@ -239,6 +239,22 @@ impl<'a> Stream<'a> {
         self.0.walk(self.ranks(first, last), descends).map(|(field, pairs)| (Id::of(field), Records(pairs)))
     }
 
+    /// Passes all entries to `visit`, at most `count` at a time. Unlike [`Stream::entries`], it
+    /// frees what it has decoded after each step.
+    pub fn in_steps(self, count: usize, mut visit: impl FnMut(&[(Id, Records<'_>)])) {
+        let all = self.ranks(Id::ZERO, Id::MAX);
+        for start in all.clone().step_by(count) {
+            let clone = self.0.clone();
+            let step = clone.range(start..all.end.min(start + count));
+            visit(&Vec::from_iter(step.map(|(field, pairs)| (Id::of(field), Records(pairs)))));
+        }
+    }
+
+    #[inline]
+    pub fn has_entry(self, id: Id) -> bool {
+        self.0.find(&field(b'e', &[], &id.0.to_be_bytes())).exists()
+    }
+
     #[inline]
     pub fn entry(self, id: Id) -> Option<Records<'a>> {
         self.0.get(&field(b'e', &[], &id.0.to_be_bytes())).map(Records)
@@ -247,7 +263,8 @@ impl<'a> Stream<'a> {
     /// The ID of the first entry; zero if there is none.
     #[inline]
     pub fn first(self) -> Id {
-        self.entries(Id::ZERO, Id::MAX, false).next().map_or(Id::ZERO, |(id, _)| id)
+        // The store must not keep what this decodes.
+        Stream(&self.0.clone()).ids(self.ranks(Id::ZERO, Id::MAX)).next().unwrap_or(Id::ZERO)
     }
 
     /// How many entries were added up to an ID, if that can be known.
@@ -306,11 +323,13 @@ impl<'a> Stream<'a> {
         self.0.get(&field(b'p', &[group], &id.0.to_be_bytes())).map(pending)
     }
 
-    /// The pending entries of a group, in the order of their IDs.
-    #[inline]
-    pub fn all_pending(self, group: &[u8]) -> impl Iterator<Item = (Id, Pending)> + use<'a> {
-        let records = self.0.range(self.pending_ranks(group, None, Id::ZERO, Id::MAX));
-        records.map(|(field, value)| (Id::of(field), pending(value)))
+    /// The pending entries of a group that [are idle](Pending::is_idle), the longest idle first.
+    /// Those of one millisecond are in the order of their IDs.
+    pub fn idle(self, group: &'a [u8], now: u64, least: u64) -> impl Iterator<Item = (Id, Pending)> {
+        let all = self.0.as_large().expect("no stream is packed").deliveries(prefix(b'p', &[group]));
+        all.take_while(move |(time, _)| least == 0 || *time <= now.saturating_sub(least))
+            .filter_map(move |(_, id)| Some((Id::of(id), self.pending(group, Id::of(id))?)))
+            .filter(move |(_, pending)| pending.is_idle(now, least))
     }
 
     /// The entry that a producer has added for a message.
@@ -408,8 +427,11 @@ impl StreamEditor<'_> {
     /// Makes an entry pending for a consumer, in place of any other.
     #[inline]
     pub fn assign(&mut self, group: &[u8], id: Id, Pending { consumer, delivered, deliveries }: &Pending) {
-        self.release(group, id);
+        let former = self.read().pending(group, id).filter(|former| former.consumer != *consumer);
         let id = id.0.to_be_bytes();
+        if let Some(former) = former {
+            self.0.delete(&field(b'o', &[group, &former.consumer], &id));
+        }
         self.0.put(&field(b'p', &[group], &id), &value(&[*delivered, *deliveries], consumer));
         self.0.put(&field(b'o', &[group, consumer], &id), &[]);
     }
@@ -449,3 +471,6 @@ impl StreamEditor<'_> {
         self.0.delete(&field(b'p', &[group], &id.0.to_be_bytes()))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -25,7 +25,8 @@ use super::reclaimer::{self, MAX_INLINE_BYTES};
 use super::record::{Record, Records};
 use super::{Mover, Progress};
 pub(super) use bulk::Leaves;
-use leaf::{LEAF_BYTES, Leaf, Splice, integers};
+pub(super) use leaf::Form;
+use leaf::{LEAF_BYTES, Leaf, Splice};
 use node::{Body, Edited, Node};
 
 /// Each further level takes five times as many edits, so no tree reaches this depth.
@@ -37,8 +38,8 @@ const MAX_TIGHT_BYTES: usize = 32 << 10;
 /// The size up to which a level of a tree is likely to be in the cache.
 const MAX_CACHED_BYTES: usize = 256 << 10;
 
-/// The number of integers of a list that are decoded at a time. Many walks end early.
-const DECODED_INTEGERS: usize = 128;
+/// Most records of a list or a stream that are decoded at a time. Many walks end early.
+const MAX_DECODED: usize = 128;
 
 /// The number of the child on each level, and then zeros.
 type Path = [u8; MAX_DEPTH];
@@ -107,11 +108,21 @@ impl Tree {
     /// The value of the field that was found.
     #[inline]
     pub(super) fn value(&self, position: &Position) -> Option<&[u8]> {
+        self.value_with(position, None)
+    }
+
+    /// As [`Tree::value`], also for a stream. `texts` keeps what is decoded.
+    #[inline]
+    pub(super) fn value_with<'a>(
+        &'a self,
+        position: &Position,
+        texts: Option<&'a Arena>,
+    ) -> Option<&'a [u8]> {
         if !position.is_found {
             return None;
         }
         let leaf = self.descend(|level, _| position.path[level].into())?;
-        leaf.records_from(position.slot).next().map(|(_, value)| value)
+        leaf.read(position.slot, 1, texts).next().map(|(_, value)| value)
     }
 
     /// Returns how many fields are before `field`.
@@ -133,25 +144,22 @@ impl Tree {
         self.elements(ranks, None)
     }
 
-    /// As [`Tree::range`], also for a list. `texts` keeps the records of its [integers].
+    /// As [`Tree::range`], also for a list or a stream. `texts` keeps what is decoded.
     pub(super) fn elements<'a>(
         &'a self,
         mut ranks: Range<usize>,
         texts: Option<&'a Arena>,
     ) -> impl Iterator<Item = Record<'a>> {
         let mut records = Records(&[]);
+        let first = ranks.start;
         std::iter::from_fn(move || {
             let rank = ranks.next()?;
             if records.0.is_empty() {
                 let (Position { slot, .. }, leaf) = self.locate(rank);
                 let leaf = leaf?;
-                records = if leaf.has_integers() {
-                    let end = leaf.len().min(slot + DECODED_INTEGERS.min(ranks.end - rank));
-                    let decoded = integers::records(leaf.varints(slot.min(end)..end));
-                    Records(texts.expect("only a list has such leaves").keep(decoded))
-                } else {
-                    leaf.records_from(slot)
-                };
+                // An entry is long, so a walk decodes at most twice as many as it has returned.
+                let wanted = if leaf.form() == Form::Entries { rank - first + 1 } else { MAX_DECODED };
+                records = leaf.read(slot, wanted.min(MAX_DECODED).min(ranks.end - rank), texts);
             }
             records.next()
         })
@@ -202,22 +210,27 @@ impl Tree {
 impl Tree {
     /// Adds, replaces or removes the record of the field that has this [position](Tree::find).
     pub(super) fn set(&mut self, position: &Position, new: Option<Record<'_>>) -> usize {
+        self.set_as(position, new, Form::Records)
+    }
+
+    /// As [`Tree::set`]. See [`Splice::form`].
+    pub(super) fn set_as(&mut self, position: &Position, new: Option<Record<'_>>, form: Form) -> usize {
         let slots = position.slot..position.slot + usize::from(position.is_found);
-        self.edit_leaf(&position.path, &Splice { slots, new, keeps_room: false, is_list: false })
+        self.edit_leaf(&position.path, &Splice { slots, new, keeps_room: false, form })
     }
 
     /// Replaces the records with these ranks by one record, or by none.
     pub(super) fn splice(&mut self, ranks: Range<usize>, new: Option<Record<'_>>) -> usize {
-        self.splice_as(ranks, new, false)
+        self.splice_as(ranks, new, Form::Records)
     }
 
-    /// As [`Tree::splice`]. See [`Splice::is_list`].
-    pub(super) fn splice_as(&mut self, ranks: Range<usize>, new: Option<Record<'_>>, is_list: bool) -> usize {
+    /// As [`Tree::splice`]. See [`Splice::form`].
+    pub(super) fn splice_as(&mut self, ranks: Range<usize>, new: Option<Record<'_>>, form: Form) -> usize {
         assert!(ranks.end <= self.len(), "{ranks:?} of {} records", self.len());
         let is_at_end = ranks.start == 0 || ranks.end == self.len();
         let keeps_room = is_at_end && self.memory_bytes() > MAX_TIGHT_BYTES;
         if ranks.end == 0 {
-            return self.edit_leaf(&[0; MAX_DEPTH], &Splice { slots: 0..0, new, keeps_room, is_list });
+            return self.edit_leaf(&[0; MAX_DEPTH], &Splice { slots: 0..0, new, keeps_room, form });
         }
         let mut left = ranks.len();
         let mut copied_bytes = 0;
@@ -228,7 +241,7 @@ impl Tree {
             // The new record goes into a later leaf, so this one is not at the end.
             let keeps_room = keeps_room && (left == 0 || new.is_none());
             copied_bytes +=
-                self.edit_leaf(&path, &Splice { slots, new: new.filter(|_| left == 0), keeps_room, is_list });
+                self.edit_leaf(&path, &Splice { slots, new: new.filter(|_| left == 0), keeps_room, form });
             if left == 0 {
                 return copied_bytes;
             }
@@ -237,7 +250,7 @@ impl Tree {
 
     fn edit_leaf(&mut self, path: &Path, splice: &Splice<'_>) -> usize {
         let Some(root) = &mut self.root else {
-            self.root = splice.new.map(|new| Node::leaf(Leaf::of_one(new, false, splice.is_list)));
+            self.root = splice.new.map(|new| Node::leaf(Leaf::of_one(new, false, splice.form)));
             return 0;
         };
         let mut copied_bytes = 0;

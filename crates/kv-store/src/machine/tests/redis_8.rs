@@ -178,6 +178,27 @@ fn a_read_claims_idle_entries_before_it_takes_new_ones() {
 }
 
 #[test]
+fn a_read_claims_the_longest_idle_entries_among_any_number_of_pending_ones() {
+    let mut driver = Driver::new();
+    for number in 1..=10_004 {
+        driver.effects(START, &format!("XADD s {number} f v"));
+    }
+    driver.effects(START, "XGROUP CREATE s g 0");
+    driver.effects(START, "XREADGROUP GROUP g c STREAMS s >");
+    let lines = [
+        "XREADGROUP GROUP g d CLAIM 100 STREAMS s > => nil",
+        "XCLAIM s g c 0 10001 10002 IDLE 100 JUSTID => [10001-0 10002-0]",
+        "XCLAIM s g c 0 10003 IDLE 200 JUSTID => [10003-0]",
+        "XNACK s g FAIL IDS 1 10004 => 1",
+        "XDEL s 10001 => 1",
+        "XREADGROUP GROUP g d CLAIM 1800000000000 STREAMS s > => [[s [[10004-0 [f v] 1700000000000 1]]]]",
+        "XREADGROUP GROUP g d CLAIM 100 STREAMS s > => [[s [[10003-0 [f v] 200 1] [10002-0 [f v] 100 1]]]]",
+        "XREADGROUP GROUP g d CLAIM 100 STREAMS s > => nil",
+    ];
+    expect(&mut driver, START, &lines);
+}
+
+#[test]
 fn a_message_of_a_producer_is_added_once_while_it_is_remembered() {
     let mut driver = Driver::new();
     let lines = [

@@ -48,7 +48,7 @@ pub(super) fn rows() -> Vec<Spec> {
         write("xreadgroup GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key... entry-id...", reads::read_group)
             .found_keys(("STREAMS", 4), KeySearch::Streams, RO | ACCESS).flags(BLOCKING)
             .doc("Delivers new entries to a consumer, or waits for some, or returns its pending ones.")
-            .differs("A consumer far behind gets fewer entries than it asks for: at most 50,000, and what fits into one write. `CLAIM` looks at the first 10,000 pending entries, and a blocked client looks again at least once a second."),
+            .differs("A consumer far behind gets fewer entries than it asks for: at most 50,000, and what fits into one write. A blocked client with `CLAIM` looks for idle entries at least once a second."),
 
         write("xack key group entry-id...", groups::ack).key(1, RW | UPDATE).flags(FAST).doc("Acknowledges pending entries."),
         write("xackdel key group [KEEPREF|DELREF|ACKED] IDS numids entry-id...", references::ack_and_delete).key(1, RW | UPDATE | DELETE).flags(FAST)

@@ -82,7 +82,7 @@ pub(super) fn record(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let id = id(words.get(4), 0)?;
     if words.get(2).is_empty() || words.get(3).is_empty() {
         return Err("ERR the IDs of the producer and of the message must not be empty".into());
-    } else if Stream(&opened).entry(id).is_none() {
+    } else if !Stream(&opened).has_entry(id) {
         return Err("ERR No such message in stream".into());
     }
     let message = Identity(words.get(2), words.get(3).to_vec());

@@ -246,8 +246,8 @@ pub(super) fn read_group(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result
                 }
                 reply => reply,
             };
-            let idle = request.least_idle.map(|least| idle_entries(batch, stream, group, least));
-            for (id, before) in idle.into_iter().flatten() {
+            let idle = request.least_idle.map(|least| stream.idle(group, now, least));
+            for (id, before) in idle.into_iter().flatten().take_while(|_| change(batch)) {
                 let Some(pairs) = stream.entry(id) else { continue };
                 let reply =
                     described(entry((id, pairs)), now.saturating_sub(before.delivered), before.deliveries);
@@ -297,21 +297,6 @@ pub(super) fn read_group(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result
         }
     }
     Ok(table(found))
-}
-
-/// The pending entries that `CLAIM` may take, the longest idle first.
-fn idle_entries(
-    batch: &WriteBatch<'_>,
-    stream: Stream<'_>,
-    group: &[u8],
-    least_idle: u64,
-) -> Vec<(Id, Pending)> {
-    /// No index has the pending entries by their time, so only the first ones are looked at.
-    const LOOKED_AT: usize = 10_000;
-    let all = stream.all_pending(group).take(LOOKED_AT).take_while(|_| change(batch));
-    let mut idle: Vec<_> = all.filter(|(_, pending)| pending.is_idle(batch.now(), least_idle)).collect();
-    idle.sort_by_key(|(_, pending)| pending.delivered);
-    idle
 }
 
 /// Makes the entries that `XREADGROUP` has `found` new again for its group.

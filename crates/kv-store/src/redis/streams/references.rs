@@ -109,7 +109,7 @@ pub(super) fn trim_acknowledged(
     let mut removed = 0;
     while removed < most
         && change(batch)
-        && let Some(id) = stream.ids(left.clone()).next()
+        && let Some(id) = Stream(&before.clone()).ids(left.clone()).next()
     {
         let needed = pending.first_from(batch, id).map_or(left.end, |id| stream.ranks(id, Id::MAX).start);
         let count = (needed.min(left.end) - left.start).min(most - removed);
@@ -247,7 +247,7 @@ pub(super) fn release(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
             break;
         }
         let stream = Stream(&opened);
-        let forced = || (forces && stream.entry(id).is_some()).then_some(0);
+        let forced = || (forces && stream.has_entry(id)).then_some(0);
         if let Some(before) = stream.pending(words.get(2), id).map(|it| it.deliveries).or_else(forced) {
             edit(&mut opened).assign(
                 words.get(2),

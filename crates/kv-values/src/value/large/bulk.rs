@@ -36,8 +36,23 @@ impl<'a> Additions<'a> {
     /// `None` if it is stopped.
     #[inline]
     pub(in crate::value) fn load(self, pace: &Pace<'_>) -> Option<Large> {
-        let large = if self.kind == Kind::List { self.load_list(pace)? } else { self.load_fields(pace)? };
+        let large = match self.kind {
+            Kind::List => self.load_list(pace)?,
+            Kind::Stream => self.load_stream(pace)?,
+            _ => self.load_fields(pace)?,
+        };
         Some(Large { allocated: large.memory_bytes(), ..large })
+    }
+
+    /// The entries of a stream come in their order, so single edits leave full leaves, too.
+    fn load_stream(self, pace: &Pace<'_>) -> Option<Large> {
+        let mut large = Large::new(Kind::Stream);
+        for (_, edit) in Edit::with_offsets(self.edits) {
+            pace.edit()?;
+            let (field, value) = self.record(&edit);
+            large.set(&large.find(field), field, Some(value), None);
+        }
+        Some(large)
     }
 
     fn load_list(self, pace: &Pace<'_>) -> Option<Large> {

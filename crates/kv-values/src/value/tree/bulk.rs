@@ -1,7 +1,7 @@
 //! Bulk loading of a tree: full leaves from left to right, then the branches level by level.
 
 use super::Tree;
-use super::leaf::{LEAF_BYTES, Leaf, START_BYTES, integers};
+use super::leaf::{Form, LEAF_BYTES, Leaf, START_BYTES, integers};
 use super::node::Node;
 use crate::value::record::{self, Record, Records};
 
@@ -58,7 +58,7 @@ impl Leaves {
 
     #[inline]
     fn end_leaf(&mut self) {
-        self.full.extend(Leaf::new(&self.last).map(Node::leaf));
+        self.full.extend(Leaf::new(&self.last, Form::Records).map(Node::leaf));
         self.full.extend(Leaf::of_integers(&self.varints).map(Node::leaf));
         self.varints.clear();
         self.last.clear();

@@ -8,6 +8,7 @@
 //! the memory of its contents, and most edits need no allocation. Only the leaves at the ends of a
 //! long list [have more](Splice::keeps_room).
 
+pub(super) mod entries;
 pub(super) mod integers;
 
 use std::borrow::Cow;
@@ -18,23 +19,37 @@ use fiber_runtime::cache::prefetch;
 
 use crate::value::Mover;
 use crate::value::allocation::{SHARED_BYTES, Shared, allocation_bytes, make_mut};
+use crate::value::arena::Arena;
 use crate::value::record::{self, Record, Records};
 
 /// Most bytes of the records and their starts, unless a leaf has only one record.
 pub(super) const LEAF_BYTES: usize = 1024 - SHARED_BYTES;
+
+/// In place of [`LEAF_BYTES`], for a leaf of [entries] that have many names.
+pub(super) const MAX_LEAF_BYTES: usize = 4096 - SHARED_BYTES;
 
 pub(super) const START_BYTES: usize = size_of::<u16>();
 
 /// A clone shares the buffer. The rank of a record within a leaf is its *slot*.
 ///
 /// # Invariants
-/// A leaf has either records or [integers], and at least one.
+/// A leaf has at least one slot.
 #[derive(Clone)]
 pub(super) struct Leaf {
     buffer: Shared<[u8]>,
     record_bytes: u32,
-    records: u16,
-    integers: u16,
+    len: u16,
+    form: Form,
+}
+
+/// How a leaf stores its records. Only memory depends on it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::value) enum Form {
+    Records,
+    /// See [integers]. No search may read the tree.
+    Integers,
+    /// See [entries].
+    Entries,
 }
 
 /// An edit within one leaf: `new` replaces the records in `slots`.
@@ -44,67 +59,76 @@ pub(super) struct Splice<'a> {
     /// The leaf grows to [`LEAF_BYTES`] at once, and does not shrink. So pushes and pops at an end
     /// of a long list allocate once for each leaf.
     pub(super) keeps_room: bool,
-    /// No search reads the tree, so an integer may begin a leaf of [integers].
-    pub(super) is_list: bool,
+    /// The form of a leaf that `new` begins. An element that is no integer gets a plain one.
+    pub(super) form: Form,
 }
 
 /// Reading.
 impl Leaf {
-    /// `None` without records.
-    pub(super) fn new(packed: &[u8]) -> Option<Leaf> {
-        if packed.is_empty() {
+    /// `None` without records. The first record of [entries] is their header, which has no slot.
+    pub(super) fn new(packed: &[u8], form: Form) -> Option<Leaf> {
+        let spans = || record::spans(packed).skip(usize::from(form == Form::Entries));
+        let len = spans().count();
+        if len == 0 {
             return None;
         }
-        let len = Records(packed).count();
-        let mut leaf = Leaf::zeroed(packed.len(), len, packed.len() + len * START_BYTES);
+        let mut leaf = Leaf::zeroed(form, packed.len(), len, packed.len() + len * START_BYTES);
         let (records, starts) = leaf.parts_mut();
         records.copy_from_slice(packed);
-        for (start, (span, _)) in starts.iter_mut().zip(record::spans(packed)) {
-            assert!(span.start < LEAF_BYTES, "a record of a leaf is at {span:?}");
+        for (start, (span, _)) in starts.iter_mut().zip(spans()) {
+            assert!(span.start < MAX_LEAF_BYTES, "a record of a leaf is at {span:?}");
             *start = (span.start as u16).to_le_bytes();
         }
         Some(leaf)
     }
 
-    /// See [`Splice`] for the flags.
-    pub(super) fn of_one(record: Record<'_>, keeps_room: bool, is_list: bool) -> Leaf {
+    /// See [`Splice`] for the last two arguments.
+    pub(super) fn of_one(record: Record<'_>, keeps_room: bool, form: Form) -> Leaf {
+        if form == Form::Entries {
+            return Leaf::of_entry(record);
+        }
         let mut varint = Vec::new();
-        let is_integer = is_list && integers::put(&mut varint, record.0);
+        let is_integer = form == Form::Integers && integers::put(&mut varint, record.0);
         if is_integer {
             return Leaf::of_integers(&varint).expect("it has one");
         }
         let bytes = record::size(record);
-        let mut leaf =
-            Leaf::zeroed(bytes, 1, (bytes + START_BYTES).max(if keeps_room { LEAF_BYTES } else { 0 }));
+        let room = (bytes + START_BYTES).max(if keeps_room { LEAF_BYTES } else { 0 });
+        let mut leaf = Leaf::zeroed(Form::Records, bytes, 1, room);
         record::write(leaf.parts_mut().0, record);
         leaf
     }
 
     /// A leaf that has room for `used_bytes`. The caller fills its [parts](Leaf::parts_mut).
-    fn zeroed(record_bytes: usize, len: usize, used_bytes: usize) -> Leaf {
-        let buffer = if used_bytes > LEAF_BYTES {
+    fn zeroed(form: Form, record_bytes: usize, len: usize, used_bytes: usize) -> Leaf {
+        let buffer = if used_bytes > MAX_LEAF_BYTES {
             std::iter::repeat_n(0, used_bytes).collect()
         } else {
             // A copy is several times faster than an iterator. A full leaf fills its size class.
-            static ZEROS: [u8; LEAF_BYTES] = [0; LEAF_BYTES];
+            static ZEROS: [u8; MAX_LEAF_BYTES] = [0; _];
             ZEROS[..allocation_bytes(SHARED_BYTES + used_bytes) - SHARED_BYTES].into()
         };
         Leaf {
             buffer,
             record_bytes: record_bytes.try_into().expect("no record has 4 GiB"),
-            records: len as u16,
-            integers: 0,
+            len: len as u16,
+            form,
         }
     }
 
     #[inline]
     pub(super) fn len(&self) -> usize {
-        usize::from(self.records + self.integers)
+        self.len.into()
     }
 
     #[inline]
-    pub(super) fn has_integers(&self) -> bool {
-        self.integers > 0
+    pub(super) fn form(&self) -> Form {
+        self.form
+    }
+
+    #[inline]
+    fn has_integers(&self) -> bool {
+        self.form == Form::Integers
     }
 
     pub(super) fn used_bytes(&self) -> usize {
@@ -114,25 +138,27 @@ impl Leaf {
     /// The bytes of the starts.
     #[inline]
     fn table_bytes(&self) -> usize {
-        usize::from(self.records) * START_BYTES
+        if self.has_integers() { 0 } else { self.len() * START_BYTES }
     }
 
     /// Returns the most bytes that the [joined](Leaf::join) leaf uses.
     #[inline]
     pub(super) fn joined_bytes(&self, next: &Leaf) -> usize {
-        if self.has_integers() == next.has_integers() {
-            return self.used_bytes() + next.used_bytes();
-        }
         // A byte of a varint makes at most three characters, a length and a start.
         let bytes = |leaf: &Leaf| leaf.used_bytes() * if leaf.has_integers() { 4 + START_BYTES } else { 1 };
-        bytes(self) + bytes(next)
+        match (self.form, next.form) {
+            (Form::Entries, Form::Entries) => self.used_bytes() + self.appended_bytes(next),
+            (Form::Entries, _) | (_, Form::Entries) => usize::MAX,
+            (own, other) if own == other => self.used_bytes() + next.used_bytes(),
+            _ => bytes(self) + bytes(next),
+        }
     }
 
     pub(super) fn join(&self, next: &Leaf) -> Leaf {
-        let joined = if self.has_integers() && next.has_integers() {
-            Leaf::of_integers(&[self.packed(), next.packed()].concat())
-        } else {
-            Leaf::new(&[self.to_records(), next.to_records()].concat())
+        let joined = match (self.form, next.form) {
+            (Form::Integers, Form::Integers) => Leaf::of_integers(&[self.packed(), next.packed()].concat()),
+            (Form::Entries, _) => Leaf::new(&self.appended(next), Form::Entries),
+            _ => Leaf::new(&[self.to_records(), next.to_records()].concat(), Form::Records),
         };
         joined.expect("no leaf is empty")
     }
@@ -177,6 +203,32 @@ impl Leaf {
         &self.buffer[..self.record_bytes as usize]
     }
 
+    /// Returns the records from a slot on. A leaf that must decode them returns at most `count`,
+    /// and leaves them in `texts`.
+    #[inline(always)]
+    pub(super) fn read<'a>(&'a self, slot: usize, count: usize, texts: Option<&'a Arena>) -> Records<'a> {
+        let slots = || slot.min(self.len())..self.len().min(slot + count);
+        let decoded = match self.form {
+            Form::Records => return self.records_from(slot),
+            Form::Integers => integers::records(self.varints(slots())),
+            Form::Entries => self.entries(slot, slots().len()),
+        };
+        Records(texts.expect("only lists and streams have such leaves").keep(decoded))
+    }
+
+    /// `buffer` lends its memory. A leaf of integers has no first field: no search reads a list.
+    #[inline]
+    pub(super) fn first_field<'a>(&'a self, buffer: &'a mut entries::Field) -> &'a [u8] {
+        match self.form {
+            Form::Records => self.records_from(0).next().expect("no leaf is empty").0,
+            Form::Integers => &[],
+            Form::Entries => {
+                *buffer = self.first_entry();
+                buffer
+            }
+        }
+    }
+
     #[inline]
     pub(super) fn records_from(&self, slot: usize) -> Records<'_> {
         Records(&self.packed()[self.start(slot)..])
@@ -185,6 +237,9 @@ impl Leaf {
     /// Returns the slot of a field, or as the error the slot that it would get.
     #[inline]
     pub(super) fn search(&self, field: &[u8]) -> Result<usize, usize> {
+        if self.form == Form::Entries {
+            return self.search_entries(field);
+        }
         let wanted = record::ordinal_of(field);
         let starts = self.starts();
         let mut slots = 0..starts.len();
@@ -217,8 +272,10 @@ impl Leaf {
             Some(self.clone())
         } else if self.has_integers() {
             Leaf::of_integers(self.varints(slots))
+        } else if self.form == Form::Entries {
+            Leaf::new(&[&self.buffer[..self.start(0)], &self.buffer[self.span(&slots)]].concat(), self.form)
         } else {
-            Leaf::new(&self.buffer[self.span(&slots)])
+            Leaf::new(&self.buffer[self.span(&slots)], self.form)
         }
     }
 
@@ -243,9 +300,15 @@ impl Leaf {
     /// record may always replace one of the same size.
     #[inline]
     pub(super) fn splice(&mut self, splice: &Splice<'_>) -> bool {
-        if self.has_integers() {
-            return self.splice_integers(splice);
+        match self.form {
+            Form::Records => splice.form != Form::Entries && self.splice_records(splice, LEAF_BYTES),
+            Form::Integers => self.splice_integers(splice),
+            Form::Entries => self.splice_entries(splice),
         }
+    }
+
+    #[inline(always)]
+    fn splice_records(&mut self, splice: &Splice<'_>, max_bytes: usize) -> bool {
         let &Splice { ref slots, new, keeps_room, .. } = splice;
         let old_len = self.len();
         assert!(slots.end <= old_len, "slots {slots:?} of {old_len}");
@@ -256,12 +319,11 @@ impl Leaf {
         let following = old_len - slots.end;
         let len = slots.start + usize::from(new.is_some()) + following;
         let used_bytes = record_bytes + len * START_BYTES;
-        if (slots.len() == old_len || used_bytes > LEAF_BYTES) && (len, record_bytes) != (old_len, old_bytes)
-        {
+        if (slots.len() == old_len || used_bytes > max_bytes) && (len, record_bytes) != (old_len, old_bytes) {
             return false;
         }
         if used_bytes > self.capacity() {
-            self.resize(if keeps_room { LEAF_BYTES } else { used_bytes });
+            self.resize(if keeps_room { max_bytes } else { used_bytes });
         }
 
         // The starts move first, because the records may need the room of removed ones.
@@ -283,7 +345,7 @@ impl Leaf {
             record::write(&mut buffer[span.start..end], new);
         }
         self.record_bytes = record_bytes as u32;
-        self.records = len as u16;
+        self.len = len as u16;
         if !keeps_room && self.is_oversized() {
             self.resize(used_bytes);
         }
@@ -292,8 +354,7 @@ impl Leaf {
 
     #[inline(never)]
     fn resize(&mut self, used_bytes: usize) {
-        let mut resized = Leaf::zeroed(self.packed().len(), self.records.into(), used_bytes);
-        resized.integers = self.integers;
+        let mut resized = Leaf::zeroed(self.form, self.packed().len(), self.len(), used_bytes);
         let (records, starts) = resized.parts_mut();
         records.copy_from_slice(self.packed());
         starts.copy_from_slice(self.starts());

@@ -6,7 +6,7 @@
 
 use fiber_runtime::cache::prefetch;
 
-use super::leaf::{LEAF_BYTES, Leaf, Splice};
+use super::leaf::{LEAF_BYTES, Leaf, Splice, entries};
 use super::{MAX_DEPTH, Path};
 use crate::value::allocation::{SHARED_BYTES, Shared, allocation_bytes, make_mut};
 use crate::value::reclaimer::Dropped;
@@ -49,7 +49,7 @@ pub(super) enum Edited {
 impl Node {
     #[inline]
     pub(super) fn leaf(leaf: Leaf) -> Node {
-        let head = head(first_field(&leaf));
+        let head = head(leaf.first_field(&mut [0; _]));
         Node { len: leaf.len(), memory_bytes: leaf.memory_bytes(), head, body: Body::Leaf(leaf) }
     }
 
@@ -79,18 +79,18 @@ impl Node {
         if self.head.0 != head.0 {
             return self.head.0 < head.0;
         }
-        if self.head.1 != head.1 { self.head.1 < head.1 } else { self.first_field() <= field }
+        if self.head.1 != head.1 { self.head.1 < head.1 } else { self.first_field(&mut [0; _]) <= field }
     }
 
     #[cfg(test)]
     pub(super) fn has_exact_head(&self) -> bool {
-        self.head == head(self.first_field())
+        self.head == head(self.first_field(&mut [0; _]))
     }
 
-    fn first_field(&self) -> &[u8] {
+    fn first_field<'a>(&'a self, buffer: &'a mut entries::Field) -> &'a [u8] {
         match &self.body {
-            Body::Leaf(leaf) => first_field(leaf),
-            Body::Branch(children) => children[0].first_field(),
+            Body::Leaf(leaf) => leaf.first_field(buffer),
+            Body::Branch(children) => children[0].first_field(buffer),
         }
     }
 
@@ -197,7 +197,7 @@ impl Node {
                     return self.replace(parts);
                 }
                 self.memory_bytes = own.memory_bytes();
-                self.head = head(first_field(own));
+                self.head = head(own.first_field(&mut [0; _]));
                 return Edited::InPlace;
             }
         };
@@ -312,15 +312,6 @@ fn relocated_children(
     Some(moved.into_iter().zip(children).map(|(new, old)| new.unwrap_or_else(|| old.clone())).collect())
 }
 
-/// A leaf of integers has none: no search reads a list.
-#[inline]
-fn first_field(leaf: &Leaf) -> &[u8] {
-    if leaf.has_integers() {
-        return &[];
-    }
-    leaf.records_from(0).next().expect("no leaf is empty").0
-}
-
 #[inline]
 fn branch_bytes(children: &[Node]) -> usize {
     allocation_bytes(SHARED_BYTES + size_of_val(children))
@@ -344,7 +335,7 @@ fn split(leaf: &Leaf, splice: &Splice<'_>) -> Vec<Node> {
         Leaf::of_one(
             new,
             splice.keeps_room && (before.is_none() || splice.slots.end == leaf.len()),
-            splice.is_list,
+            splice.form,
         )
     });
     let after = leaf.part(splice.slots.end..leaf.len());

@@ -7,7 +7,7 @@ use std::ops::Range;
 use kv_protocol::command::codec::{put_varint, take_varint};
 use kv_protocol::decimal::digits;
 
-use super::{LEAF_BYTES, Leaf, Splice};
+use super::{Form, LEAF_BYTES, Leaf, Splice};
 use crate::value::allocation::make_mut;
 use crate::value::parse_integer;
 use crate::value::record::{self, unzigzag, zigzag};
@@ -39,9 +39,9 @@ impl Leaf {
         if varints.is_empty() {
             return None;
         }
-        let mut leaf = Leaf::zeroed(varints.len(), 0, varints.len());
+        let len = varints.iter().filter(|byte| **byte < 0x80).count();
+        let mut leaf = Leaf::zeroed(Form::Integers, varints.len(), len, varints.len());
         leaf.parts_mut().0.copy_from_slice(varints);
-        leaf.integers = varints.iter().filter(|byte| **byte < 0x80).count() as u16;
         Some(leaf)
     }
 
@@ -81,7 +81,7 @@ impl Leaf {
         buffer.copy_within(span.end..old_bytes, span.start + varint.len());
         buffer[span.start..][..varint.len()].copy_from_slice(&varint);
         self.record_bytes = new_bytes as u32;
-        self.integers = self.integers - slots.len() as u16 + u16::from(new.is_some());
+        self.len = self.len - slots.len() as u16 + u16::from(new.is_some());
         if !keeps_room && self.is_oversized() {
             self.resize(new_bytes);
         }
