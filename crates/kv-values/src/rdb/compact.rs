@@ -134,20 +134,21 @@ impl Listpack {
     }
 
     pub(super) fn integer(&mut self, number: u64) {
-        if number < 0x80 {
-            self.push(&[number as u8], &[])
-        } else {
-            self.push(&[0xf4], &number.to_le_bytes())
+        match number {
+            ..0x80 => self.push(&[number as u8], &[]),
+            0x80..0x1000 => self.push(&(0xc000 | number as u16).to_be_bytes(), &[]),
+            _ => self.push(&[0xf4], &number.to_le_bytes()),
         }
     }
 
+    #[inline(always)]
     fn push(&mut self, head: &[u8], rest: &[u8]) {
         let length = head.len() + rest.len();
-        let back = (0..back_bytes(length, self.is_padded)).rev().enumerate();
-        self.body.extend(head.iter().chain(rest));
-        self.body.extend(
-            back.map(|(index, digit)| (length >> (7 * digit) & 127) as u8 | if index > 0 { 128 } else { 0 }),
-        );
+        self.body.extend_from_slice(head);
+        self.body.extend_from_slice(rest);
+        for (index, digit) in (0..back_bytes(length, self.is_padded)).rev().enumerate() {
+            self.body.push((length >> (7 * digit) & 127) as u8 | if index > 0 { 128 } else { 0 });
+        }
         self.count += 1;
     }
 

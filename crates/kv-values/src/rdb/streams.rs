@@ -15,6 +15,7 @@ use super::Target;
 use super::compact::{self, Listpack, listpack};
 use super::sink::{put_length, put_string};
 use super::source::{Pass, Reader, Result, number};
+use crate::value::record::Records;
 use crate::value::stream::{Consumer, Facts, Group, Id, Pending, Stream, StreamEditor};
 use crate::value::{Collection, Editor, Kind, Value};
 
@@ -143,40 +144,60 @@ fn group<R: BufRead>(
 /// they pack one of its fields or values.
 pub fn is_disputed(value: &Value) -> bool {
     let Value::Collection(own) = value else { return false };
-    let texts = || Stream(own).entries(Id::ZERO, Id::MAX, false).flat_map(|(_, pairs)| pairs);
-    own.kind() == Kind::Stream && texts().flat_map(<[&[u8]; 2]>::from).any(compact::is_disputed)
+    let mut is_disputed = false;
+    if own.kind() == Kind::Stream {
+        Stream(own).in_steps(NODE_ENTRIES, |entries| {
+            let pairs = entries.iter().flat_map(|(_, pairs)| pairs.clone());
+            is_disputed |= pairs.flat_map(<[&[u8]; 2]>::from).any(compact::is_disputed);
+        });
+    }
+    is_disputed
+}
+
+/// Writes a node of the first entries, and returns their number.
+fn put_node(out: &mut Vec<u8>, entries: &[(Id, Records<'_>)], target: Target, pass: &dyn Fn()) -> usize {
+    let mut count = 0;
+    let mut bytes = 0;
+    while count < entries.len() && bytes < NODE_BYTES {
+        bytes += entries[count].1.0.len();
+        count += 1;
+    }
+    let (first, pairs) = entries[0].clone();
+    let names = Vec::from_iter(pairs.map(|(name, _)| name));
+    let mut node = Listpack::new(target.pads_listpacks());
+    [count, 0, names.len()].into_iter().for_each(|number| node.integer(number as u64));
+    names.iter().for_each(|name| node.text(name));
+    node.integer(0);
+    for (id, pairs) in entries[..count].iter().cloned() {
+        let has_names = pairs.clone().map(|(name, _)| name).eq(names.iter().copied());
+        node.integer(if has_names { SAME_FIELDS as u64 } else { 0 });
+        node.integer(id.milliseconds() - first.milliseconds());
+        node.integer(id.sequence().wrapping_sub(first.sequence()));
+        if has_names {
+            pairs.for_each(|(_, value)| node.text(value));
+            node.integer(names.len() as u64 + 3);
+        } else {
+            let fields = pairs.clone().count() as u64;
+            node.integer(fields);
+            pairs.flat_map(<[&[u8]; 2]>::from).for_each(|text| node.text(text));
+            node.integer(2 * fields + 4);
+        }
+        pass();
+    }
+    put_string(out, &first.0.to_be_bytes());
+    put_string(out, &node.finish());
+    count
 }
 
 pub(super) fn write(out: &mut Vec<u8>, stream: Stream<'_>, target: Target, pass: &dyn Fn()) {
-    let mut entries = stream.entries(Id::ZERO, Id::MAX, false).peekable();
     let mut nodes = Vec::new();
     let mut count = 0;
-    while let Some(&(first, _)) = entries.peek() {
-        let mut own = Vec::new();
-        let mut bytes = 0;
-        while let Some((id, pairs)) = entries.next_if(|_| own.len() < NODE_ENTRIES && bytes < NODE_BYTES) {
-            bytes += pairs.0.len();
-            own.push((id, pairs));
+    stream.in_steps(NODE_ENTRIES, |mut entries| {
+        while !entries.is_empty() {
+            entries = &entries[put_node(&mut nodes, entries, target, pass)..];
+            count += 1;
         }
-        let mut node = Listpack::new(target.pads_listpacks());
-        [own.len() as u64, 0, own[0].1.clone().count() as u64]
-            .into_iter()
-            .for_each(|number| node.integer(number));
-        own[0].1.clone().for_each(|(field, _)| node.text(field));
-        node.integer(0);
-        for (id, pairs) in own {
-            let fields = pairs.clone().count() as u64;
-            let later =
-                [id.milliseconds() - first.milliseconds(), id.sequence().wrapping_sub(first.sequence())];
-            [0, later[0], later[1], fields].into_iter().for_each(|number| node.integer(number));
-            pairs.flat_map(<[&[u8]; 2]>::from).for_each(|text| node.text(text));
-            node.integer(2 * fields + 4);
-            pass();
-        }
-        put_string(&mut nodes, &first.0.to_be_bytes());
-        put_string(&mut nodes, &node.finish());
-        count += 1;
-    }
+    });
     let put_id = |out: &mut Vec<u8>, id: Id| {
         [id.milliseconds(), id.sequence()].into_iter().for_each(|it| put_length(out, it))
     };
