@@ -9,9 +9,9 @@ impl Group {
     pub fn databases(&self) -> Vec<DatabaseCounts> {
         let mut databases = self.store.summary().databases.to_vec();
         let last = &mut databases[usize::from(RESERVED_DATABASE)];
-        last.keys = last.keys.saturating_sub(self.store.view().hidden_keys());
-        let expiring = self.store.view().kept_replies() + self.store.view().staged_keys();
-        last.ending = last.ending.saturating_sub(expiring);
+        let hidden = self.store.view().hidden();
+        last.keys = last.keys.saturating_sub(hidden.keys);
+        last.ending = last.ending.saturating_sub(hidden.kept_replies + hidden.staged_keys);
         for (counts, foreign) in databases.iter_mut().zip(self.foreign_keys()) {
             counts.keys = counts.keys.saturating_sub(foreign);
         }
@@ -19,7 +19,7 @@ impl Group {
     }
 
     pub(crate) fn key_count(&self) -> u64 {
-        let others = self.store.view().hidden_keys() + self.foreign_keys().sum::<u64>();
+        let others = self.store.view().hidden().keys + self.foreign_keys().sum::<u64>();
         self.store.summary().keys.saturating_sub(others)
     }
 

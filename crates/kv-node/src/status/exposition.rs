@@ -59,7 +59,7 @@ impl StatusReporter {
             "As a leader: blocked clients of all nodes.",
             blocked_clients.waiters,
         );
-        let kept = self.group.store.view().kept_replies();
+        let kept = self.group.store.view().hidden().kept_replies;
         text.gauge(
             "kv_kept_replies",
             "Replies to blocked clients that their nodes have not confirmed.",

@@ -22,6 +22,7 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use fiber_runtime::sync::Spin;
 use kv_protocol::command::DatabaseCounts;
 use kv_protocol::command::position::hash;
 use kv_protocol::command::program::DATABASES;
@@ -32,6 +33,7 @@ use super::database::Database;
 use super::departed::Departed;
 use super::effort::Effort;
 use super::hashes::Hashes;
+use super::hidden::Hidden;
 use super::horizon::{Horizon, Pins, Reach};
 use super::page::Held;
 use super::removals::Removals;
@@ -63,6 +65,8 @@ pub(crate) struct Contents {
     /// Since when the [usage](super::usage) of keys is counted, by the clock of the log.
     pub(super) usage_began_ms: OnceLock<u64>,
     pub(crate) effort: Effort,
+    /// As of the published revision.
+    pub(super) hidden: Spin<Hidden>,
     /// Tests make the state differ: the next entry is not applied.
     #[cfg(feature = "sim")]
     pub(crate) skips_entry: AtomicBool,
@@ -113,6 +117,7 @@ impl Contents {
             hashes: Hashes::default(),
             usage_began_ms: OnceLock::new(),
             effort: Effort::default(),
+            hidden: Spin::default(),
             #[cfg(feature = "sim")]
             skips_entry: Default::default(),
             next_deadline: AtomicU64::new(u64::MAX),
@@ -153,7 +158,7 @@ impl Contents {
         let are_new = vacated.database(RESERVED_DATABASE).load(pages);
         assert!(are_new, "a reserved key comes twice at {at}");
         vacated.times.set(at, summary.time);
-        vacated.publish(summary);
+        vacated.publish(summary, self.hidden.lock(|hidden| *hidden));
         vacated
     }
 
@@ -184,13 +189,14 @@ impl Contents {
     }
 
     /// Shows readers everything up to `summary.applied_index`.
-    pub(crate) fn publish(&self, summary: Summary) {
+    pub(crate) fn publish(&self, summary: Summary, hidden: Hidden) {
         let published = self.published.load(Ordering::Relaxed);
         assert!(
             summary.applied_index >= published,
             "{} is published after {published}",
             summary.applied_index
         );
+        self.hidden.lock(|published| *published = hidden);
         let summary = Arc::new(summary);
         self.readers.for_each(|readers| readers.summary = Arc::clone(&summary));
         self.hashes.note(summary.applied_index, summary.state_hash);

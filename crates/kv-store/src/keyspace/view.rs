@@ -1,7 +1,6 @@
 //! `View`: reads of the newest published revision. [`contents`](super::contents) has the protocol
 //! by which a point read needs no pin.
 
-use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
 
@@ -15,10 +14,11 @@ use kv_values::value::Value;
 use super::census::Keys;
 use super::contents::Contents;
 use super::effort::RestartTime;
+use super::hidden::Hidden;
 use super::horizon::Reach;
 use super::item::Datum;
 use super::pin::Pin;
-use super::reserved::{self, RESERVED, RESERVED_DATABASE, SOURCE, USERS, WAY_BACK};
+use super::reserved::{self, RESERVED_DATABASE, SOURCE, USERS, WAY_BACK};
 use super::summary::Summary;
 use crate::per_thread;
 
@@ -111,42 +111,9 @@ impl View {
         std::str::from_utf8(&value).ok()?.parse().ok()
     }
 
-    /// How many of [`Summary::keys`] clients do not see, see [`reserved`].
-    pub fn hidden_keys(&self) -> u64 {
-        self.count_hidden(|_| true)
-    }
-
-    /// How many scripts `EVALSHA` finds.
-    pub fn scripts(&self) -> u64 {
-        let is_one = |kind, key: &[u8]| reserved::name(kind, key).is_some_and(|digest| !digest.is_empty());
-        self.count_hidden(|key| is_one(reserved::SCRIPT, key) || is_one(reserved::EVALUATED, key))
-    }
-
-    /// How many replies to blocked clients it keeps.
-    pub fn kept_replies(&self) -> u64 {
-        self.count_hidden(|key| reserved::name(reserved::REPLY, key).is_some())
-    }
-
-    /// How many collections a load has staged.
-    pub fn staged_keys(&self) -> u64 {
-        self.count_hidden(|key| reserved::name(reserved::STAGED, key).is_some())
-    }
-
-    fn count_hidden(&self, counts: impl Fn(&[u8]) -> bool) -> u64 {
-        let mut count = 0;
-        if self.summary().databases[usize::from(RESERVED_DATABASE)].keys > 0 {
-            let pin = self.pin_one();
-            let first = Bytes::from_static(RESERVED);
-            pin.contents.database(RESERVED_DATABASE).visit(
-                Bound::Included(&first),
-                pin.revision(),
-                |key, _, _| {
-                    count += u64::from(key.starts_with(RESERVED) && counts(key));
-                    key.starts_with(RESERVED)
-                },
-            );
-        }
-        count
+    /// The counts of the keys that clients do not see.
+    pub fn hidden(&self) -> Hidden {
+        self.contents.hidden.lock(|hidden| *hidden)
     }
 
     pub(crate) fn get_from(&self, database: u8, key: &[u8]) -> Option<Bytes> {

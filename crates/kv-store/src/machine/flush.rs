@@ -5,6 +5,7 @@
 use super::{KvMachine, Totals};
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::contents::Contents;
+use crate::keyspace::{Hidden, RESERVED_DATABASE};
 
 /// The most versions for which a flush notes each key for `WATCH`. After a larger flush, `EXEC`
 /// cannot judge the keys that did not exist.
@@ -25,6 +26,10 @@ impl KvMachine {
         }
         let Totals { counts, deadlines, .. } =
             std::mem::replace(totals, Totals::new(self.contents.database(database)));
+        if database == RESERVED_DATABASE {
+            // The entry sets the reserved keys again.
+            self.hidden = Hidden::default();
+        }
         if database == 0 {
             // Naming each key would take longer the more of them are still in memory.
             self.fresh.note_all_removed(index);

@@ -59,7 +59,7 @@ use crate::keyspace::database::Database;
 use crate::keyspace::database_set::DatabaseSet;
 use crate::keyspace::deadlines::Deadlines;
 use crate::keyspace::sessions::SessionTable;
-use crate::keyspace::{Pin, Store};
+use crate::keyspace::{Hidden, Pin, Store};
 use crate::pace::{self, Work};
 use entries::Unstored;
 use garbage::Garbage;
@@ -93,6 +93,7 @@ pub struct KvMachine {
     index: u64,
     revision: u64,
     databases: Box<[Totals; DATABASES as usize]>,
+    hidden: Hidden,
     /// The databases that have had a key. A publication looks at no others.
     used: DatabaseSet,
     /// See [`Summary::time`](crate::keyspace::Summary::time).
@@ -173,6 +174,7 @@ impl KvMachine {
             index: 0,
             revision: 0,
             databases,
+            hidden: Hidden::default(),
             used: DatabaseSet::default(),
             time: 0,
             ended_keys: 0,

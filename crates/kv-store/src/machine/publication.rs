@@ -49,7 +49,7 @@ impl KvMachine {
             counter.publish(&self.contents, self.index);
         }
         let summary = self.summary();
-        self.contents.publish(summary);
+        self.contents.publish(summary, self.hidden);
         if self.has_changed_users {
             self.has_changed_users = false;
             self.store.apply_events.user_changes.fetch_add(1, Ordering::SeqCst);

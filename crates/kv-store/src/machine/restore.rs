@@ -60,7 +60,7 @@ impl KvMachine {
         }
         let summary = fresh.summary();
         snapshot::verify(trailer.expect("the last parcel has the trailer"), &summary)?;
-        fresh.contents.publish(summary);
+        fresh.contents.publish(summary, fresh.hidden);
         fresh.contents.effort.note_snapshot(fresh.contents.effort.mark(&summary));
         fresh.store = self.store.clone();
         fresh.take_over();

@@ -215,6 +215,9 @@ impl KvMachine {
         if let Some(counter) = &mut self.shard.counter {
             counter.count(database, key, share, 1);
         }
+        if is_hidden(database, key) {
+            self.hidden.count(key, 1);
+        }
         let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
         if counts.keys == 0 {
             std::hint::cold_path();
@@ -232,6 +235,9 @@ impl KvMachine {
     pub(super) fn discount(&mut self, database: u8, key: &[u8], share: &Share) {
         if let Some(counter) = &mut self.shard.counter {
             counter.count(database, key, share, -1);
+        }
+        if is_hidden(database, key) {
+            self.hidden.count(key, -1);
         }
         let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
         assert!(counts.keys > 0, "database {database} loses a key at {counts:?}");

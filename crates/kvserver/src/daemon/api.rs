@@ -170,7 +170,7 @@ impl Status for Api {
     }
 
     fn remembered_scripts(&self) -> usize {
-        self.group.store.view().scripts() as usize
+        self.group.store.view().hidden().scripts as usize
     }
 
     fn ended_keys(&self) -> u64 {

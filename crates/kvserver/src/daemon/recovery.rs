@@ -63,7 +63,7 @@ impl Recovery {
     /// The number of keys in all databases. Functions, scripts and users do not count.
     pub fn keys(&self) -> u64 {
         let view = self.directory.machine.store().view();
-        view.summary().keys.saturating_sub(view.hidden_keys())
+        view.summary().keys.saturating_sub(view.hidden().keys)
     }
 
     /// Whether the cluster is a shard of a larger store.
