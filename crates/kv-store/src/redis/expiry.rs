@@ -132,7 +132,7 @@ fn expire(batch: &mut WriteBatch<'_>, words: Words<'_>, unit: i64, is_absolute: 
     }
     // One that has passed removes the key.
     let deadline = u64::try_from(when).unwrap_or(0).max(1);
-    expire_at(batch, words.get(1), deadline);
+    expire_at(batch, words.get(1), &item.value, deadline);
     Ok(flag(true))
 }
 
@@ -158,7 +158,7 @@ fn expiry_reply(item: Option<Item>, unit: u64, time: impl Fn(u64) -> u64) -> Rep
 fn persist(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     match batch.get(words.get(1)) {
         Some(item) if item.deadline != 0 => {
-            expire_at(batch, words.get(1), 0);
+            expire_at(batch, words.get(1), &item.value, 0);
             Ok(flag(true))
         }
         _ => Ok(flag(false)),

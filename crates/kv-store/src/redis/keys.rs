@@ -230,8 +230,9 @@ fn randomkey(batch: &WriteBatch<'_>, _: Words<'_>) -> Result {
 }
 
 pub(crate) fn rename(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    batch.get(words.get(1)).ok_or(NO_SUCH_KEY)?;
+    let item = batch.get(words.get(1)).ok_or(NO_SUCH_KEY)?;
     if words.get(1) != words.get(2) {
+        super::spare_hashing(batch, words.get(1), &item.value);
         copy_to(batch, words.get(1), batch.database(), words.get(2))?;
         remove(batch, words.get(1));
         batch.notify(b'g', "rename_from", words.get(1));

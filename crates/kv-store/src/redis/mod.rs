@@ -451,7 +451,10 @@ fn delete(batch: &mut WriteBatch<'_>, key: &[u8]) -> bool {
 }
 
 /// [Sets the deadline](set_deadline) of a key, and publishes the notification for that.
-fn expire_at(batch: &mut WriteBatch<'_>, key: &[u8], deadline: u64) {
+fn expire_at(batch: &mut WriteBatch<'_>, key: &[u8], value: &Value, deadline: u64) {
+    if !(1..=batch.time()).contains(&deadline) {
+        spare_hashing(batch, key, value);
+    }
     set_deadline(batch, key, deadline);
     let event = if deadline == 0 {
         "persist"
@@ -466,6 +469,14 @@ fn expire_at(batch: &mut WriteBatch<'_>, key: &[u8], deadline: u64) {
 /// Changes the deadline of a key that exists.
 pub(crate) fn set_deadline(batch: &mut WriteBatch<'_>, key: &[u8], deadline: u64) {
     batch.apply(Effect::Expire { database: batch.database(), key, deadline });
+}
+
+/// Prepares a key for a change that leaves its value alone. An empty patch makes a long string
+/// count as pieces, whose share of the state hash is known without reading them again.
+fn spare_hashing(batch: &mut WriteBatch<'_>, key: &[u8], value: &Value) {
+    if value.is_worth_pieces() && !batch.is_old() {
+        batch.apply(Effect::Patch { database: batch.database(), key, offset: 0, bytes: &[] });
+    }
 }
 
 /// Removes a key. Returns whether it was there.

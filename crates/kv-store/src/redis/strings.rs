@@ -258,7 +258,7 @@ fn getex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let until = deadline.resolve(words, batch.now(), current, "getex")?;
     let is_renewed = matches!(deadline, Deadline::At { .. });
     if is_renewed || (deadline != Deadline::Unsaid && until != current) {
-        expire_at(batch, words.get(1), until);
+        expire_at(batch, words.get(1), &Value::String(value.clone()), until);
     }
     Ok(Reply::Bulk(value))
 }

@@ -156,7 +156,9 @@ fn replay(mut value: Value, effects: &[Effect], time: u64) -> Option<(Value, BTr
                     own.apply(&edit);
                 }
             }
-            (Effect::Patch { offset, bytes, .. }, own) if own.string_len().is_some() && !bytes.is_empty() => {
+            (Effect::Patch { offset, bytes, .. }, own)
+                if own.string_len().is_some() && (!bytes.is_empty() || *offset == 0) =>
+            {
                 value = value.patched(*offset, bytes, false);
             }
             _ => return None,

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
+use bytes::Bytes;
 use kv_protocol::command::edit::Edit;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -13,6 +14,7 @@ use super::journal::{Bookmark, Writer};
 use super::large::{self, Additions, Large, Totals};
 use super::packed::{Outline, Packed, Span};
 use super::record::{self, Record, Records};
+use super::uncut::Uncut;
 use super::{Kind, Mover, Pace, Progress};
 
 /// Most records that a walk in descending order looks up at a time.
@@ -35,6 +37,7 @@ enum Form {
     Packed(Shared<Packed>),
     Large(Shared<Large>),
     Coded(Box<Coded>),
+    Uncut(Box<Uncut>),
     Writer(Box<Writer>),
     Bookmark(Shared<Bookmark>),
 }
@@ -63,6 +66,7 @@ impl Clone for Form {
             Form::Packed(packed) => Form::Packed(packed.clone()),
             Form::Large(large) => Form::Large(large.clone()),
             Form::Coded(coded) => Form::large(Kind::List, coded.large.clone()),
+            Form::Uncut(uncut) => Form::Uncut(uncut.clone()),
             Form::Writer(writer) => Form::Large(writer.large.clone()),
             Form::Bookmark(bookmark) => Form::Bookmark(bookmark.clone()),
         }
@@ -141,6 +145,11 @@ impl Collection {
     }
 
     #[inline]
+    pub(super) fn as_uncut(&self) -> Option<&Bytes> {
+        if let Form::Uncut(uncut) = &self.form { Some(&uncut.string) } else { None }
+    }
+
+    #[inline]
     pub(super) fn as_large(&self) -> Option<&Large> {
         if let Layout::Large(large) = self.layout() { Some(large) } else { None }
     }
@@ -151,6 +160,7 @@ impl Collection {
             Form::Packed(packed) => Layout::Packed(packed),
             Form::Large(large) => Layout::Large(large),
             Form::Coded(coded) => Layout::Large(&coded.large),
+            Form::Uncut(uncut) => Layout::Large(uncut.pieces()),
             Form::Writer(writer) => Layout::Large(&writer.large),
             Form::Bookmark(bookmark) => Layout::Large(bookmark.borrowed()),
         }
@@ -163,6 +173,7 @@ impl Collection {
             Form::Packed(own) => packed(own),
             Form::Large(own) => large(own),
             Form::Coded(coded) => large(&coded.large),
+            Form::Uncut(uncut) => known(&uncut.totals),
             Form::Writer(writer) => large(&writer.large),
             Form::Bookmark(bookmark) => known(&bookmark.totals),
         }
@@ -232,7 +243,7 @@ impl Collection {
             Form::Large(large) => take(large),
             Form::Coded(coded) => take(&mut coded.large),
             Form::Writer(writer) => std::mem::take(&mut writer.allocated),
-            Form::Bookmark(_) => 0,
+            Form::Uncut(_) | Form::Bookmark(_) => 0,
         }
     }
 
@@ -347,6 +358,9 @@ impl Collection {
     /// take about `bytes`. [`Collection::extend`] makes the collection of all parts again.
     #[inline]
     pub fn part(&self, rank: usize, bytes: usize) -> (Vec<u8>, usize) {
+        if let Form::Uncut(uncut) = &self.form {
+            return uncut.part(rank, bytes);
+        }
         let mut part = Vec::new();
         let mut next = rank;
         // The store must not keep what this decodes.
@@ -431,6 +445,10 @@ impl Collection {
     /// Returns the large collection that `edits` make, each of which adds a record.
     #[inline]
     pub fn large_of(kind: Kind, edits: &[u8]) -> Collection {
+        if kind == Kind::Pieces {
+            let piece = |edit| if let Edit::Put { value, .. } = edit { value } else { &[] };
+            return Collection::uncut(Vec::from_iter(Edit::joined(edits).map(piece)).concat().into());
+        }
         let additions = Additions::of(kind, edits).expect("each edit adds a record");
         let large = additions.load(&Pace::new(&|| true)).expect("nothing stops it");
         Collection { kind, form: Form::large(kind, Shared::new(large)) }
@@ -439,6 +457,10 @@ impl Collection {
     /// Returns the long string that has these pieces.
     pub(super) fn of_pieces<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Collection {
         Collection { kind: Kind::Pieces, form: Form::Large(Shared::new(Large::of_pieces(pieces))) }
+    }
+
+    pub(super) fn uncut(string: Bytes) -> Collection {
+        Collection { kind: Kind::Pieces, form: Form::Uncut(Box::new(Uncut::new(string))) }
     }
 
     /// Makes a change. One that does not fit the type or the length does less, or nothing. The
@@ -616,6 +638,7 @@ impl Collection {
             }
             Form::Large(large) => large.clone(),
             Form::Coded(coded) => coded.large.clone(),
+            Form::Uncut(uncut) => Shared::new(uncut.pieces().clone()),
             Form::Writer(writer) => {
                 let mut large = Large::clone(&writer.large);
                 large.allocated += writer.allocated;
@@ -663,7 +686,7 @@ impl Collection {
     #[inline]
     pub(crate) fn rest(&mut self) {
         let bookmark = match &mut self.form {
-            Form::Packed(_) | Form::Coded(_) | Form::Bookmark(_) => return,
+            Form::Packed(_) | Form::Coded(_) | Form::Uncut(_) | Form::Bookmark(_) => return,
             Form::Large(large) => Bookmark::first(large),
             Form::Writer(writer) => writer.bookmark(),
         };
@@ -693,6 +716,11 @@ impl Collection {
                     self.form = self.form.clone();
                 }
             }
+            Form::Uncut(uncut) => {
+                if mover.takes(&uncut.string[..]) {
+                    uncut.string = Bytes::copy_from_slice(&uncut.string);
+                }
+            }
             Form::Bookmark(bookmark) => bookmark.relocate(progress, mover),
             Form::Writer(_) => unreachable!("the store holds clones, and no clone is a writer"),
         }
@@ -701,7 +729,9 @@ impl Collection {
 
 impl PartialEq for Collection {
     fn eq(&self, other: &Collection) -> bool {
-        self.kind == other.kind && self.iter().eq(other.iter())
+        // A clone keeps nothing that it decodes.
+        let [one, other] = [self.clone(), other.clone()];
+        one.kind == other.kind && one.iter().eq(other.iter())
     }
 }
 

@@ -34,6 +34,7 @@ mod reclaimer;
 pub mod record;
 pub mod stream;
 mod tree;
+mod uncut;
 
 #[cfg(test)]
 mod tests;

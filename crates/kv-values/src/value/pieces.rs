@@ -1,5 +1,5 @@
 //! Strings in both their forms. A long one that is changed in part becomes a collection of pieces,
-//! so that the next change does not copy all of it.
+//! so that the next change does not copy all of it. An empty patch leaves it [uncut](super::uncut).
 
 use std::ops::Range;
 
@@ -7,25 +7,39 @@ use bytes::Bytes;
 use kv_protocol::command::codec::{put_bytes, put_varint, take_bytes, take_varint};
 use kv_protocol::command::edit::Edit;
 
+use super::uncut::PIECE_BYTES;
 use super::{Collection, Kind, Value};
 
-/// A longer string is cut into pieces by its first patch. Both are part of the state machine.
+/// A longer string is cut into pieces by its first patch. Part of the state machine.
 const WHOLE_BYTES: usize = 64 << 10;
-const PIECE_BYTES: usize = 4 << 10;
 
 impl Value {
+    /// The string, if it lies in one allocation.
+    #[inline]
+    fn whole(&self) -> Option<&Bytes> {
+        match self {
+            Value::String(value) => Some(value),
+            Value::Collection(collection) => collection.as_uncut(),
+        }
+    }
+
+    /// The pieces of a string that does not.
     #[inline]
     fn pieces(&self) -> Option<&Collection> {
-        match self {
-            Value::Collection(pieces) if pieces.kind() == Kind::Pieces => Some(pieces),
-            _ => None,
-        }
+        let Value::Collection(pieces) = self else { return None };
+        (pieces.kind() == Kind::Pieces && pieces.as_uncut().is_none()).then_some(pieces)
+    }
+
+    /// Whether an empty patch would spare the later versions of a string the hashing of its bytes.
+    #[inline]
+    pub fn is_worth_pieces(&self) -> bool {
+        matches!(self, Value::String(value) if value.len() > WHOLE_BYTES)
     }
 
     /// The length of a string; `None` for another type.
     #[inline]
     pub fn string_len(&self) -> Option<usize> {
-        if let Value::String(value) = self {
+        if let Some(value) = self.whole() {
             return Some(value.len());
         }
         let pieces = self.pieces()?;
@@ -36,10 +50,7 @@ impl Value {
     /// The string; `None` for another type.
     #[inline]
     pub fn string(&self) -> Option<Bytes> {
-        match self {
-            Value::String(value) => Some(value.clone()),
-            Value::Collection(_) => Some(self.part(0..self.string_len()?)),
-        }
+        self.whole().cloned().or_else(|| Some(self.part(0..self.string_len()?)))
     }
 
     /// Converts the value into its string; `None` for another type.
@@ -51,7 +62,7 @@ impl Value {
     /// The bytes of a string in a range, as far as they exist, piece by piece.
     #[inline]
     pub fn slices(&self, range: Range<usize>) -> impl Iterator<Item = &[u8]> {
-        let whole = if let Value::String(value) = self { Some((0, &value[..])) } else { None };
+        let whole = self.whole().map(|value| (0, &value[..]));
         let ranks = range.start / PIECE_BYTES..range.end.div_ceil(PIECE_BYTES);
         let pieces = self.pieces().map(|pieces| ranks.clone().zip(pieces.range(ranks)));
         let pieces = pieces.into_iter().flatten().map(|(rank, (_, piece))| (rank * PIECE_BYTES, piece));
@@ -61,7 +72,7 @@ impl Value {
     /// The bytes of a string in a range, as far as they exist, in one piece.
     #[inline]
     pub fn part(&self, range: Range<usize>) -> Bytes {
-        let Value::String(value) = self else {
+        let Some(value) = self.whole() else {
             let mut part = Vec::with_capacity(range.len());
             self.slices(range).for_each(|slice| part.extend_from_slice(slice));
             return part.into();
@@ -81,12 +92,20 @@ impl Value {
     /// older releases keep it whole. A string that nothing shares is not copied.
     pub fn patched(self, offset: usize, bytes: &[u8], stays_whole: bool) -> Value {
         let end = offset + bytes.len();
+        let counts_as_pieces = matches!(&self, Value::Collection(it) if it.kind() == Kind::Pieces);
+        if counts_as_pieces && end == 0 {
+            return self;
+        }
+        let is_cut = self.pieces().is_some();
         let mut pieces = match self {
-            Value::Collection(pieces) if pieces.kind() == Kind::Pieces => pieces,
+            Value::Collection(pieces) if is_cut => pieces,
             other => {
                 let old = other.into_string().unwrap_or_default();
-                if stays_whole || old.len().max(end) <= WHOLE_BYTES {
+                if !counts_as_pieces && (stays_whole || old.len().max(end) <= WHOLE_BYTES) {
                     return Value::String(overwritten(old.into(), offset, bytes).into());
+                }
+                if end == 0 {
+                    return Value::Collection(Collection::uncut(old));
                 }
                 Collection::of_pieces(old.chunks(PIECE_BYTES))
             }

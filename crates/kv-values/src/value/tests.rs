@@ -182,6 +182,23 @@ fn patches_of_a_long_string_agree_with_a_vector() {
 }
 
 #[test]
+fn an_uncut_string_counts_as_its_pieces_and_shares_its_bytes() {
+    for length in [(64 << 10) + 1, 80 << 10, 300_001] {
+        let string = bytes::Bytes::from_iter((0..length).map(|index: usize| (index % 251) as u8));
+        let uncut = Value::String(string.clone()).patched(0, &[], false).patched(0, &[], false);
+        let cut = Value::String(string.clone()).patched(0, &string[..1], false);
+        let [Value::Collection(one), Value::Collection(other)] = [&uncut, &cut] else { panic!("{length}") };
+        assert_eq!((one.len(), one.bytes(), one.sum()), (other.len(), other.bytes(), other.sum()));
+        assert!((0..=one.len()).all(|rank| one.part(rank, 10_000) == other.part(rank, 10_000)));
+        assert_eq!(uncut.string().unwrap().as_ptr(), string.as_ptr());
+        assert!(uncut == cut && uncut.part(4000..9000) == string[4000..9000]);
+        assert!(uncut.patched(length, b"end", false) == cut.patched(length, b"end", false));
+    }
+    let short = Value::String(vec![1; 64 << 10].into());
+    assert!(!short.is_worth_pieces() && short.clone().patched(0, &[], false) == short);
+}
+
+#[test]
 fn scores_keep_their_order_and_their_value() {
     let scores = [f64::NEG_INFINITY, -1e300, -1.5, -5e-324, 0.0, 5e-324, 1.0, 7.4e15, f64::INFINITY];
     assert!(scores.map(record::ordinal).is_sorted());

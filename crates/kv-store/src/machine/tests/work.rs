@@ -143,6 +143,44 @@ fn a_difference_is_the_same_from_either_side() {
 }
 
 #[test]
+fn a_new_ttl_or_name_reads_a_long_string_once_and_copies_nothing() {
+    let mut driver = Driver::new();
+    let text = "v".repeat(200_000);
+    for line in ["EXPIRE k 99", "GETEX k EX 99", "RENAME k k2"] {
+        commit(&mut driver, &format!("SET k {text}"));
+        let address = driver.get("k").unwrap().as_ptr();
+        commit(&mut driver, line);
+        let key = if line.ends_with("k2") { "k2" } else { "k" };
+        assert_eq!(driver.get(key).unwrap().as_ptr(), address, "{line}");
+        let mut restored = Driver::restored(&driver.snapshot());
+        for driver in [&mut driver, &mut restored] {
+            let value = driver.machine.store().view().value(0, key.as_bytes()).unwrap();
+            assert!(!value.is_worth_pieces() && value.string().unwrap() == text, "{line}");
+            assert_eq!(driver.get(key).unwrap().as_ptr(), value.string().unwrap().as_ptr());
+            assert_eq!(commit(driver, &format!("APPEND {key} !")), Reply::Integer(200_001));
+        }
+        assert_eq!(driver.machine.summary().state_hash, restored.machine.summary().state_hash);
+    }
+}
+
+#[test]
+fn the_counts_of_reserved_keys_follow_changes_flushes_and_snapshots() {
+    let mut driver = Driver::new();
+    let counts = |driver: &Driver| {
+        let hidden = driver.machine.store().view().hidden();
+        (hidden.scripts, driver.machine.summary().keys - hidden.keys)
+    };
+    for line in ["SCRIPT LOAD return(1)", "SCRIPT LOAD return(2)", "SCRIPT LOAD return(1)", "SET k v"] {
+        commit(&mut driver, line);
+    }
+    assert_eq!([counts(&driver), counts(&Driver::restored(&driver.snapshot()))], [(2, 1); 2]);
+    commit(&mut driver, "FLUSHALL");
+    assert_eq!(counts(&driver), (2, 0));
+    commit(&mut driver, "SCRIPT FLUSH");
+    assert_eq!(counts(&driver), (0, 0));
+}
+
+#[test]
 fn ranges_of_bits_cross_the_pieces_of_a_long_string() {
     let mut driver = Driver::new();
     for bit in [800_000, 32_767, 32_768, 32_770] {

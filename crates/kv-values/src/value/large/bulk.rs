@@ -5,7 +5,7 @@ use kv_protocol::command::edit::Edit;
 use kv_protocol::turn;
 
 use super::expiry::{Expiry, share_of};
-use super::{Chain, Large, Share, hash, key, ordinal, sort_key};
+use super::{Chain, Large, Share, Totals, hash, key, ordinal, sort_key};
 use crate::value::arena::Arena;
 use crate::value::record::{self, Record};
 use crate::value::tree::Leaves;
@@ -139,14 +139,28 @@ impl Large {
     /// Loads the pieces of a long string. The field of a piece is its rank.
     pub(in crate::value) fn of_pieces<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Large {
         let mut leaves = Leaves::default();
-        let mut all = Share::default();
-        for (rank, piece) in (0u32..).zip(pieces) {
-            let record = (&rank.to_be_bytes()[..], piece);
-            all.add(hash(record), record::size(record));
-            leaves.push(record);
-        }
+        let all = count_pieces(pieces, |record| leaves.push(record));
         let mut large = Large { ordered: leaves.into_tree(), ..Large::new(Kind::Pieces) };
         large.count(Share::default(), all);
         large
     }
+}
+
+impl Totals {
+    /// Returns those of [`Large::of_pieces`], without its memory.
+    pub(in crate::value) fn of_pieces<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Totals {
+        let mut len = 0;
+        let Share { bytes, sum } = count_pieces(pieces, |_| len += 1);
+        Totals { len, bytes, memory_bytes: 0, sum, next_expiry: 0 }
+    }
+}
+
+fn count_pieces<'a>(pieces: impl Iterator<Item = &'a [u8]>, mut visit: impl FnMut(Record<'_>)) -> Share {
+    let mut all = Share::default();
+    for (rank, piece) in (0u32..).zip(pieces) {
+        let record = (&rank.to_be_bytes()[..], piece);
+        all.add(hash(record), record::size(record));
+        visit(record);
+    }
+    all
 }
