@@ -7,6 +7,10 @@ const TURN_STEPS: usize = 256 << 10;
 /// The fixed cost of a match in steps, beside the steps for its bytes.
 const CALL_STEPS: usize = 4;
 
+/// The most bytes of the patterns of one `CONFIG GET` or `COMMAND LIST`.
+pub const MAX_NAME_PATTERN_BYTES: usize = 16 << 10;
+pub const LONG_PATTERNS: &str = "ERR the patterns are longer than 16384 bytes";
+
 /// Matches many patterns or texts, and lets other fibers of the worker go on meanwhile.
 #[derive(Default)]
 pub struct Matcher {

@@ -378,13 +378,18 @@ impl Database {
 
     /// Calls `visit` for the keys with `prefix` at revision `at`, and maybe for others, in any
     /// order, until it returns false.
-    pub(crate) fn visit_prefix(&self, prefix: &[u8], at: u64, mut visit: impl FnMut(&[u8]) -> bool) {
+    pub(crate) fn visit_prefix(
+        &self,
+        prefix: &[u8],
+        at: u64,
+        mut visit: impl FnMut(&[u8], HeldValue<'_>) -> bool,
+    ) {
         let sorted = if prefix.is_empty() { None } else { self.names.for_search() };
         match sorted {
-            Some(keys) => self.visit_sorted(&keys, Bound::Included(prefix), at, |key, _, _| {
-                key.starts_with(prefix) && visit(key)
+            Some(keys) => self.visit_sorted(&keys, Bound::Included(prefix), at, |key, _, held| {
+                key.starts_with(prefix) && visit(key, held)
             }),
-            None => self.visit_stored(at, false, |key, _, _| visit(key)),
+            None => self.visit_stored(at, false, |key, _, held| visit(key, held)),
         }
     }
 

@@ -189,9 +189,12 @@ pub(crate) fn bitfield(batch: &mut WriteBatch<'_>, words: Words<'_>, lookup_work
     let string = long_string(batch, key)?;
     let grows = needed.is_some_and(|end| end > string.1);
     let mut has_changed = false;
-    if let Some(end) = needed {
+    if let Some(end) = needed.filter(|_| grows || batch.is_old()) {
         let byte = window(&string.0, end - 1..end);
         patch(batch, key, string, end - 1, &byte)?;
+    } else {
+        // It would force the next patch to copy the value.
+        drop(string);
     }
     let mut replies = Vec::with_capacity(actions.len());
     for (field, action, overflow) in actions {

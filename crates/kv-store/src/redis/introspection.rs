@@ -1,6 +1,6 @@
 //! `COMMAND`: describes the rows to clients.
 
-use kv_protocol::command::glob::Matcher;
+use kv_protocol::command::glob::{LONG_PATTERNS, MAX_NAME_PATTERN_BYTES, Matcher};
 use kv_protocol::table::keys::{KeySpec, Positions, use_names};
 
 use super::spec::*;
@@ -48,6 +48,9 @@ fn set<T: Into<std::borrow::Cow<'static, str>>>(names: impl Iterator<Item = T>) 
 }
 
 fn list(words: Words<'_>) -> Result {
+    if words.len() == 5 && words.is(3, "pattern") && words.get(4).len() > MAX_NAME_PATTERN_BYTES {
+        return Err(LONG_PATTERNS.into());
+    }
     let wanted = if words.len() == 5 { words.text(4).to_ascii_lowercase() } else { String::new() };
     let is_wanted: fn(&Spec, &str, &mut Matcher) -> bool = match words.len() {
         2 => |_, _, _| true,

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use kv_config::stored::{self, CHANNELS_SETTING, POLICY_NAMES, POLICY_SETTING, Stored};
 use kv_node::shards::Port;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
-use kv_protocol::command::glob::Matcher;
+use kv_protocol::command::glob::{LONG_PATTERNS, MAX_NAME_PATTERN_BYTES, Matcher};
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::{Error, Refusal};
 use kv_store::redis::{Config, wrong_arguments};
@@ -129,6 +129,9 @@ pub(super) fn await_settings(context: &mut Context<'_>) -> Result<(), String> {
 }
 
 fn get(context: &mut Context<'_>, words: Arguments<'_>) {
+    if words.tail(2).map(|pattern| pattern.len().max(1)).sum::<usize>() > MAX_NAME_PATTERN_BYTES {
+        return context.out.error(LONG_PATTERNS);
+    }
     let patterns: Vec<Vec<u8>> = words.tail(2).map(<[u8]>::to_ascii_lowercase).collect();
     let mut matcher = Matcher::default();
     let mut is_asked = |name: &str| patterns.iter().any(|pattern| matcher.matches(pattern, name.as_bytes()));

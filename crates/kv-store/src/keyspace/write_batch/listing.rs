@@ -95,10 +95,12 @@ impl WriteBatch<'_> {
         let is_candidate = |key: &[u8]| key.starts_with(prefix) && (self.is_old() || is_wanted(key));
         let mut found = Vec::new();
         let mut bytes = 0;
+        let mut all_exist = self.unstored_count() == 0;
         if !self.is_emptied(self.database) {
             let keys = self.contents.database(self.database);
-            keys.visit_prefix(prefix, self.revision, |key| {
+            keys.visit_prefix(prefix, self.revision, |key, held| {
                 if is_candidate(key) {
+                    all_exist &= held.due() == 0;
                     bytes += key.len() + 16;
                     self.hold(Reply::ELEMENT_BYTES + key.len());
                     turn::push(&mut found, Bytes::copy_from_slice(key));
@@ -130,7 +132,7 @@ impl WriteBatch<'_> {
             self.pass_key();
             let is_shown =
                 if is_hidden(self.database, key) { prefix.starts_with(RESERVED) } else { self.serves(key) };
-            is_shown && self.get(key).is_some() && (!self.is_old() || is_wanted(key))
+            is_shown && (all_exist || self.get(key).is_some()) && (!self.is_old() || is_wanted(key))
         });
         Some(found)
     }
