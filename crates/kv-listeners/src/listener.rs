@@ -31,9 +31,9 @@ use fiber_runtime::{Cancelled, Fiber, FiberBuilder, time};
 use kv_process::background::{Failures, Job};
 use kv_process::metrics::{Counter, Gauge, Registry};
 use kv_process::net::stream::{Stream, Traffic};
-use kv_process::runtime::placement::{HOME, Placement};
+use kv_process::runtime::placement::{Placement, Seat};
 use kv_process::runtime::stop::Stop;
-use kv_process::runtime::{client_workers, has_stack_for_client};
+use kv_process::runtime::{HOME, has_stack_for_client};
 use rustc_hash::FxHashMap;
 
 const IDLE: u8 = 0;
@@ -151,8 +151,8 @@ pub(crate) struct Connection<T> {
     fiber: OnceLock<Fiber>,
     /// The last fiber that has served it on another worker.
     borrower: Spin<Option<Fiber>>,
-    /// Whether it follows the [`Placement`] of its listener.
-    pub(crate) is_movable: bool,
+    /// Where the [`Placement`] of its listener has put its first fiber.
+    pub(crate) seat: Seat,
 }
 
 impl<T> Connection<T> {
@@ -485,11 +485,8 @@ impl<T: Send + Sync + 'static> Listener<T> {
             let interval = (idle / KEEPALIVE_PROBES).max(Duration::from_secs(1));
             let _ = stream.set_keepalive(Some((idle, interval)));
         }
-        let (workers, is_movable) = match self.placement().map(|it| it.fixed_worker(self.len())) {
-            None => (client_workers(), false),
-            Some(Some(worker)) => (worker..worker + 1, false),
-            Some(None) => (HOME..HOME + 1, true),
-        };
+        let seat = self.placement().map(|it| it.first_seat(self.len()));
+        let workers = seat.map_or(0..usize::MAX, |seat| seat.worker..seat.worker + 1);
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let connection = Arc::new(Connection {
             id,
@@ -502,7 +499,7 @@ impl<T: Send + Sync + 'static> Listener<T> {
             state: AtomicU8::new(IDLE),
             fiber: OnceLock::new(),
             borrower: Spin::new(None),
-            is_movable,
+            seat: seat.unwrap_or_default(),
         });
         self.connections.lock(|connections| connections.insert(id, connection.clone()));
         self.open.add(1);

@@ -75,8 +75,8 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         server,
         stream,
         connection,
-        placement: server.listener.placement().filter(|_| connection.is_movable),
-        seat: Seat::default(),
+        placement: server.listener.placement(),
+        seat: connection.seat,
         port: server.port_of(connection.local.port()),
         identity: server.ports.identity(connection.local.port()),
         decoder: if login.is_stranger() {
@@ -121,7 +121,6 @@ struct ClientConnection<'a> {
     server: &'a Arc<ServerState>,
     stream: &'a Stream,
     connection: &'a Connection<Client>,
-    /// There if the connection can move to another worker.
     placement: Option<&'a Placement>,
     seat: Seat,
     port: Port,

@@ -186,7 +186,7 @@ impl ServerState {
             master: Mutex::new(None),
             hold: Hold::default(),
             last_replies: Stop::default(),
-            startup_bytes: kv_process::metrics::process::kernel_bytes("/proc/self/status", "RssAnon:"),
+            startup_bytes: kv_process::metrics::process::resident().anonymous_bytes,
             run_id: fiber_runtime::random(),
             address,
             ports,

@@ -13,7 +13,7 @@
 //! run. A batch that has nobody to [share](sharing) with is a job of its own, on the fiber of its
 //! connection.
 //!
-//! In a node with few workers, a small job of writes also [waits](pace) for more clients.
+//! A small job of writes also [waits](pace) for more clients.
 //!
 //! The gatherer judges no failure. A job ends early after a large, slow or refused command, as any
 //! batch does, and each batch that it has not begun then becomes a job of its own.
@@ -32,7 +32,6 @@ use std::sync::{self, Arc};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::{Fiber, FiberBuilder, time};
-use kv_process::runtime;
 use kv_protocol::command::{Error, Origin, Program, ReadMode, Refusal};
 use kv_values::budget::Charge;
 use kv_values::tunable::Tunable;
@@ -248,7 +247,7 @@ impl Lane {
     fn add(key: Key, gatherer: &Gatherer) -> Rc<Lane> {
         let lane = Rc::new(Lane {
             owner: Arc::downgrade(&gatherer.identity),
-            waits: key.kind != Kind::Reads && runtime::has_few_workers(),
+            waits: key.kind != Kind::Reads,
             ..Lane::default()
         });
         LANES.with_borrow_mut(|lanes| {
@@ -399,7 +398,7 @@ mod tests {
     /// The benchmarks that count instructions stop the clock, and no timer expires there.
     #[test]
     fn a_wait_until_the_present_moment_needs_no_timer() {
-        runtime::start(fiber_runtime::Runtime::builder().workers(1)).unwrap().block_on(|| {
+        kv_process::runtime::start(fiber_runtime::Runtime::builder().workers(1)).unwrap().block_on(|| {
             let job = SharedJob::new(0, &RequestOptions::until(time::now()), 1);
             let other = fiber_runtime::spawn_local(|| ());
             job.wait(time::now());

@@ -140,8 +140,6 @@ pub struct Config {
     /// How long a command or a transaction without scripts may hold the executor.
     pub write_time: Duration,
     pub declared: Declared,
-    /// The worker of the executor.
-    pub worker: usize,
 }
 
 /// See the module's documentation.
@@ -225,7 +223,7 @@ impl Group {
         runtime::start_reclaimer();
         let fibers: [(_, fn(&Group)); 8] = [
             (
-                FiberBuilder::new().name("executor").stack_size(executor::STACK_BYTES).worker(config.worker),
+                FiberBuilder::new().name("executor").stack_size(executor::STACK_BYTES).worker(runtime::HOME),
                 executor::run,
             ),
             (runtime::in_background("keep-time"), clock::keep_time),

@@ -92,7 +92,6 @@ impl Network {
             prefers_lease: false,
             election_timeout,
             write_time: Duration::MAX,
-            worker: 0,
             declared: Default::default(),
         };
         let scripts = Scripts::new(

@@ -11,8 +11,7 @@ use fiber_rpc::metrics::CallMetrics;
 use fiber_rpc::{Caller, Channel, ChannelConfig, Pool, PoolConfig, Target};
 use kv_client::Credentials;
 use kv_config::{ClusterSecret, Config, NodeTls, Settings};
-use kv_process::runtime::has_few_workers;
-use kv_process::runtime::placement::HOME;
+use kv_process::runtime::HOME;
 use raft_core::core::NodeId;
 use raft_core::replica::RpcTransport;
 use xxhash_rust::xxh3::xxh3_64;
@@ -33,7 +32,6 @@ pub struct Peers {
     transport: Arc<RpcTransport>,
     /// All other connections.
     pool: Pool,
-    has_few_workers: bool,
     calls: CallMetrics,
     diagnostics: Diagnostics,
     traces: Option<Traces>,
@@ -55,17 +53,7 @@ impl Peers {
         let transport = Arc::new(RpcTransport::with_login(cluster, &BTreeMap::new(), &channels, login));
         let calls = CallMetrics::new();
         let diagnostics = Diagnostics::new().pool("forward", &pool).calls(&calls);
-        Arc::new(Peers {
-            id,
-            channels,
-            secret,
-            transport,
-            pool,
-            has_few_workers: has_few_workers(),
-            calls,
-            diagnostics,
-            traces,
-        })
+        Arc::new(Peers { id, channels, secret, transport, pool, calls, diagnostics, traces })
     }
 
     /// Gives Raft the addresses of the configuration file.
@@ -100,10 +88,8 @@ impl Peers {
     #[inline]
     pub fn channel_to(&self, target: &Target) -> Channel {
         let channel = self.pool.channel_to(target);
-        if self.has_few_workers {
-            // The connections whose commands it forwards prefer that worker.
-            channel.connect_on(HOME);
-        }
+        // The connections whose commands it forwards prefer that worker.
+        channel.connect_on(HOME);
         channel
     }
 

@@ -36,6 +36,16 @@ pub struct Usage {
     pub started: f64,
 }
 
+/// The resident memory of this process.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Resident {
+    pub bytes: u64,
+    pub peak_bytes: u64,
+    /// Without the pages of files, which the kernel drops before it ends a process.
+    pub anonymous_bytes: u64,
+}
+
 /// Reads a file of the kernel. A simulated host has none: their figures would differ in each run.
 fn read(path: impl AsRef<Path>) -> std::io::Result<String> {
     if is_simulated() {
@@ -56,8 +66,22 @@ pub fn id() -> u32 {
 /// Reads the kernel's figures; zeros where `/proc` is not there.
 pub fn usage() -> Usage {
     // The resident memory in `stat` is less exact.
-    let mut usage =
-        Usage { resident_bytes: kernel_bytes("/proc/self/status", "\nVmRSS:"), ..Usage::default() };
+    Usage { resident_bytes: resident().bytes, ..usage_without_resident() }
+}
+
+/// Reads the kernel's figures; zeros where `/proc` is not there.
+#[doc(hidden)]
+pub fn resident() -> Resident {
+    let status = read("/proc/self/status").unwrap_or_default();
+    let [bytes, peak_bytes, anonymous_bytes] =
+        ["\nVmRSS:", "VmHWM:", "RssAnon:"].map(|name| figure(&status, name) * 1024);
+    Resident { bytes, peak_bytes: peak_bytes.max(bytes), anonymous_bytes }
+}
+
+/// As [`usage`], which reads a second file for the resident memory.
+#[doc(hidden)]
+pub fn usage_without_resident() -> Usage {
+    let mut usage = Usage::default();
     if let Ok(stat) = read("/proc/self/stat") {
         // The program's name stands in parentheses and may hold blanks; fields are counted behind
         // it.
@@ -74,10 +98,10 @@ pub fn usage() -> Usage {
     usage
 }
 
-/// A figure of the kernel that it gives in KiB; 0 if it is not there.
-#[doc(hidden)]
-pub fn kernel_bytes(file: &str, name: &str) -> u64 {
-    figure(&read(file).unwrap_or_default(), name) * 1024
+/// How long the calling thread has waited for a core; zero if the kernel does not count that.
+pub(crate) fn time_without_core() -> Duration {
+    // The figures are the nanoseconds on a core, those in a run queue, and the number of turns.
+    Duration::from_nanos(figure(&read("/proc/thread-self/schedstat").unwrap_or_default(), " "))
 }
 
 /// The number after `name` in a file of the kernel; 0 if it is not there.
@@ -113,8 +137,9 @@ pub fn container_memory_bytes() -> Option<u64> {
     cgroup::memory_limit(Path::new("/")).filter(|limit| *limit <= machine_memory_bytes())
 }
 
-fn machine_memory_bytes() -> u64 {
-    kernel_bytes("/proc/meminfo", "MemTotal:")
+#[doc(hidden)]
+pub fn machine_memory_bytes() -> u64 {
+    figure(&read("/proc/meminfo").unwrap_or_default(), "MemTotal:") * 1024
 }
 
 /// When the machine was started, in seconds since 1970.

@@ -1,15 +1,8 @@
 //! Starts the runtime of the node, and places fibers on the workers.
 //!
-//! All writes pass the executor, the Raft owner and apply, one fiber each. They share workers,
-//! because waking a thread costs more than a small batch:
-//!
-//! | workers | owner | executor and apply | connections and background fibers |
-//! |---|---|---|---|
-//! | 1 to 3 | 0 | 0 | all; peers and Redis clients [prefer 0](placement) |
-//! | 4 or more | 0 | 1, or 0 in a node without peers | from 2 on |
-//!
-//! Sharing lowers the highest throughput on a large machine. With peers and enough workers, the
-//! owner has its own worker, because a command that fails to yield would cause an election.
+//! All writes pass the executor, the Raft owner and apply, one fiber each. They share the worker
+//! [`HOME`] with the connections of the peers, because waking a thread costs more than a small
+//! batch. Redis clients [join them](placement) until that worker is saturated.
 
 pub mod date;
 pub mod panics;
@@ -18,15 +11,18 @@ pub mod stop;
 
 use std::cell::Cell;
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
 
-use fiber_runtime::{Builder, FiberBuilder, Handle, OffloadThread, Runtime, stacks};
+use fiber_runtime::{Builder, FiberBuilder, OffloadThread, Runtime, stacks};
 use kv_values::budget;
 use kv_values::value::Reclaimer;
 
-/// With fewer workers, none can be spared for the writes alone.
-const MANY_WORKERS: usize = 4;
+/// The worker of the Raft owner, the executor and apply.
+pub const HOME: usize = 0;
+
+/// The number of connections to the peer port that share [`HOME`]. It is enough for the members of
+/// a cluster, whose messages then wake one thread instead of two.
+pub const PACKED_PEER_CONNECTIONS: usize = 32;
 
 /// The percentage of [`stacks`] that new Redis clients leave free, and that which the further
 /// fibers of a client leave. The peer port leaves less, so members can connect when clients cannot.
@@ -64,29 +60,6 @@ pub fn start_reclaimer() {
     let Some(reclaimer) = Reclaimer::claim() else { return };
     // Without the thread, the last owner of a collection frees it.
     let _ = std::thread::Builder::new().name("kv-free-values".to_owned()).spawn(|| reclaimer.run());
-}
-
-/// Whether connections share a worker with the executor and the Raft owner.
-pub fn has_few_workers() -> bool {
-    Handle::current().workers() < MANY_WORKERS
-}
-
-/// The workers of the connections. Those before them are kept free.
-pub fn client_workers() -> Range<usize> {
-    let workers = Handle::current().workers();
-    if workers < MANY_WORKERS { 0..workers } else { 2..workers }
-}
-
-/// The number of connections to the peer port that share the worker of the Raft owner. It is enough
-/// for the members of a cluster, whose messages then wake one thread instead of two.
-pub fn packed_peer_connections() -> usize {
-    if has_few_workers() { 32 } else { 0 }
-}
-
-/// The worker of the executor and of apply. If a node has heartbeats to send and a worker to spare,
-/// no command can delay them.
-pub fn store_worker(has_peers: bool) -> usize {
-    usize::from(has_peers && Handle::current().workers() >= MANY_WORKERS)
 }
 
 /// Calls `work` for all items at the same time, on fibers of this worker.
@@ -130,10 +103,9 @@ pub fn offload_scripts<T: Send>(thread: Option<&OffloadThread>, scripts: impl Fn
     }
 }
 
-/// Spreads the fibers that live as long as the node over the workers of the connections. A new
-/// connection goes to the worker with the fewest fibers, and would avoid one that has all of these.
+/// Puts the fibers that live as long as the node on the first two workers, so the others can sleep.
 pub fn in_background(name: &'static str) -> FiberBuilder {
-    FiberBuilder::new().name(name).balanced_among(client_workers())
+    FiberBuilder::new().name(name).balanced_among(0..2)
 }
 
 /// Starts a background fiber of a part.

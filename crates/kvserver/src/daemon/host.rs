@@ -79,7 +79,8 @@ impl Host for NodeHost {
             "recovered"
         );
         // The store is in memory, yields within large batches, and freezes without a copy.
-        let prepared = prepared.applies_on_worker(self.group.config.worker).with_stall_timeout(STALL_TIMEOUT);
+        let prepared =
+            prepared.applies_on_worker(kv_process::runtime::HOME).with_stall_timeout(STALL_TIMEOUT);
         let budget = budget_bytes(&config.settings, config.settings.max_memory);
         let prepared = prepared.with_unapplied_memory((budget / UNAPPLIED_SHARE) as u64);
         let prepared = match config.settings.read_mode {

@@ -171,8 +171,7 @@ fn open_rpc(
         .service(proto::KvOwnersServer::new(node.shards_service.clone()))
         .service(proto::KvRelayServer::new(node.shards_service.clone()))
         .service(proto::KvShardsServer::new(node.shards_service.clone()))
-        .workers(kv_process::runtime::client_workers())
-        .packed_connections(kv_process::runtime::packed_peer_connections())
+        .packed_connections(kv_process::runtime::PACKED_PEER_CONNECTIONS)
         .limits(server_limits(settings, limits))
         .overflow(MEMBER_CONNECTIONS, move |address| members.has_peer_at(address))
         .plaintext(settings.rpc_plaintext);
@@ -261,8 +260,8 @@ fn open_resp(
     };
     node.group.set_listener(server.for_scripts());
     let handle = server.handle();
-    // With few workers, new connections begin on this one, so accepting wakes no other thread.
-    let worker = kv_process::runtime::client_workers().start;
+    // Without a load, new connections begin on this worker, so accepting wakes no other thread.
+    let worker = kv_process::runtime::HOME;
     Ok((handle, FiberBuilder::new().name("resp").worker(worker).spawn(move || server.serve())))
 }
 

@@ -4,10 +4,13 @@
 //! a fiber of another worker, and waits.
 
 use fiber_runtime::FiberBuilder;
-use kv_process::runtime::placement::HOME;
 
 use super::{ClientConnection, Disconnected};
 use crate::resp::push::queue::PushHandle;
+
+/// A subscriber may never send a request again, so it cannot move when the load grows. Beside more
+/// push queues than this, it takes any worker.
+const PACKED_SUBSCRIBERS: usize = 64;
 
 /// Why a fiber stops serving its connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,7 +23,8 @@ impl ClientConnection<'_> {
     /// Serves the client until its connection ends.
     pub(super) fn run_on_each_seat(&mut self) -> Result<(), Disconnected> {
         loop {
-            let exit = if self.seat.worker == HOME { self.run_here()? } else { self.run_elsewhere()? };
+            let is_here = self.seat.worker == self.connection.seat.worker;
+            let exit = if is_here { self.run_here()? } else { self.run_elsewhere()? };
             if exit == Exit::Closed {
                 return Ok(());
             }
@@ -45,7 +49,7 @@ impl ClientConnection<'_> {
     /// Whether the placement has changed since the connection has chosen its seat.
     #[inline]
     pub(super) fn has_old_seat(&self) -> bool {
-        self.placement.is_some_and(|placement| !placement.is_current(self.seat))
+        self.placement.is_some_and(|placement| placement.is_outdated(self.seat))
     }
 
     /// Chooses a seat between two batches. Returns whether that is on another worker.
@@ -53,7 +57,9 @@ impl ClientConnection<'_> {
     pub(super) fn change_seat(&mut self) -> bool {
         // The helper fibers of a backlog run on this worker.
         let Some(placement) = self.placement.filter(|_| self.backlog.is_none()) else { return false };
-        let seat = placement.seat();
+        let stays =
+            self.connection.data.is_subscriber() && self.server.push_queues.len() > PACKED_SUBSCRIBERS;
+        let seat = if stays { placement.fixed_seat() } else { placement.seat() };
         let moves = seat.worker != self.seat.worker;
         if moves {
             let is_paused = self.push_handle.as_mut().is_none_or(PushHandle::pause);

@@ -116,6 +116,7 @@ impl ClientConnection<'_> {
         // One fiber at a time writes to the socket.
         self.end_backlog()?;
         let push_handle = self.push_handle.get_or_insert_with(|| {
+            self.seat.expire();
             PushHandle::begin(
                 &self.server.push_queues,
                 &self.server.monitors,

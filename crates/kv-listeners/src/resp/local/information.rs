@@ -1,5 +1,6 @@
 //! Commands about the node: INFO, MEMORY STATS and TIME.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -8,11 +9,11 @@ use std::sync::atomic::Ordering;
 use kv_node::group::EXPIRY_PERIOD;
 use kv_node::shards::Port;
 use kv_process::background::Job;
-use kv_process::metrics::process::{self, kernel_bytes};
+use kv_process::metrics::process;
 use kv_process::runtime::date::unix_time;
 use kv_protocol::command::events::Topic;
 use kv_protocol::command::since::COMPATIBLE_REDIS;
-use kv_protocol::command::{DatabaseCounts, Reply, Role};
+use kv_protocol::command::{DatabaseCounts, NodeStatus, Reply, Role};
 use kv_protocol::turn;
 use kv_script::{self, digest};
 use kv_store::redis;
@@ -53,13 +54,14 @@ pub(in crate::resp) fn text(server: &ServerState, local: SocketAddr, wanted: &[S
         "Sentinel" => is_sentinel,
         _ => !(is_sentinel && server.ports.is_strict),
     };
+    let source = Source::new(server, local);
     for (title, section) in SECTIONS.iter().filter(|(title, _)| has_section(*title)) {
         // As in Redis, two sections are shown on request only.
         let is_usual = !matches!(*title, "Commandstats" | "Latencystats");
         if every || is_wanted(&[&title.to_ascii_lowercase()]) || (usual && is_usual) {
             write!(text, "{}# {title}\r\n", if text.is_empty() { "" } else { "\r\n" })
                 .expect("writing to a String does not fail");
-            section(&Source { server, local }, &mut |key, value| {
+            section(&source, &mut |key, value| {
                 write!(text, "{key}:{value}\r\n").expect("writing to a String does not fail");
             });
         }
@@ -72,6 +74,17 @@ struct Source<'a> {
     server: &'a ServerState,
     /// The address that the client has reached.
     local: SocketAddr,
+    status: OnceCell<NodeStatus>,
+}
+
+impl Source<'_> {
+    fn new(server: &ServerState, local: SocketAddr) -> Source<'_> {
+        Source { server, local, status: OnceCell::new() }
+    }
+
+    fn status(&self) -> &NodeStatus {
+        self.status.get_or_init(|| self.server.node.status())
+    }
 }
 
 type Put<'a> = &'a mut dyn FnMut(&str, &dyn std::fmt::Display);
@@ -98,7 +111,7 @@ const SECTIONS: &[(&str, Section)] = &[
 ];
 
 fn server_section(source: &Source<'_>, put: Put<'_>) {
-    let status = source.server.node.status();
+    let status = source.status();
     let uptime = status.uptime_ms / 1000;
     put("redis_version", &COMPATIBLE_REDIS);
     put("redis_mode", &source.server.mode_of(source.local.port()));
@@ -133,9 +146,7 @@ fn clients_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn memory_section(source: &Source<'_>, put: Put<'_>) {
-    let resident = process::usage().resident_bytes;
-    let peak = kernel_bytes("/proc/self/status", "VmHWM:").max(resident);
-    let total = kernel_bytes("/proc/meminfo", "MemTotal:");
+    let process::Resident { bytes: resident, peak_bytes: peak, anonymous_bytes } = process::resident();
     let databases = source.server.node.databases();
     let dataset: u64 = databases.iter().map(|counts| counts.bytes).sum();
     let limited: u64 = databases.iter().map(DatabaseCounts::memory_bytes).sum();
@@ -146,7 +157,7 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
         ("used_memory", used),
         ("used_memory_rss", resident),
         ("used_memory_peak", peak),
-        ("total_system_memory", total),
+        ("total_system_memory", process::machine_memory_bytes()),
         ("used_memory_lua", kv_script::memory_bytes() as u64),
         ("maxmemory", source.server.max_memory()),
     ] {
@@ -167,7 +178,7 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     put("mem_fragmentation_ratio", &format_args!("{:.2}", resident as f64 / used.max(1) as f64));
     put("mem_fragmentation_bytes", &(resident.cast_signed() - used.cast_signed()));
     let allocated = limited + budget.used() as u64;
-    let active = kernel_bytes("/proc/self/status", "RssAnon:").max(allocated);
+    let active = anonymous_bytes.max(allocated);
     put("allocator_allocated", &allocated);
     put("allocator_active", &active);
     put("allocator_resident", &active);
@@ -198,7 +209,7 @@ pub(super) fn memory_stats(context: &mut Context<'_>) {
     ];
     let keys = context.server.node.status().keys;
     let mut figures = vec![(Reply::text("keys.count"), redis::count(keys as usize))];
-    let source = Source { server: context.server, local: context.connection.local };
+    let source = Source::new(context.server, context.connection.local);
     memory_section(&source, &mut |key, value| {
         let name = match key.strip_prefix("mem_budget_") {
             Some(part) => Some(Reply::text(format!("budget.{part}"))),
@@ -219,7 +230,7 @@ fn human(bytes: u64) -> String {
 }
 
 fn persistence_section(source: &Source<'_>, put: Put<'_>) {
-    let status = source.server.node.status();
+    let status = source.status();
     let failing = source.server.node.failing_jobs();
     let verdict =
         |jobs: [Job; 2]| if jobs.iter().any(|job| failing.contains_key(job.name())) { "err" } else { "ok" };
@@ -345,7 +356,7 @@ fn sentinel_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn raft_section(source: &Source<'_>, put: Put<'_>) {
-    let status = source.server.node.status();
+    let status = source.status();
     let leader = status.leader_id.map_or_else(|| "none".to_owned(), |id| id.to_string());
     put("raft_id", &status.id);
     put("raft_role", &status.role.as_str());
@@ -359,7 +370,7 @@ fn raft_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn cpu_section(_: &Source<'_>, put: Put<'_>) {
-    let usage = process::usage();
+    let usage = process::usage_without_resident();
     put("used_cpu_sys", &format_args!("{:.6}", usage.system_seconds));
     put("used_cpu_user", &format_args!("{:.6}", usage.cpu_seconds - usage.system_seconds));
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use fiber_runtime::{FiberBuilder, time};
 use kv_process::runtime::stop::Stop;
-use kv_process::runtime::{client_workers, spawn_for};
+use kv_process::runtime::{HOME, spawn_for};
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_store::keyspace::apply_events::ApplyEvent;
 
@@ -47,8 +47,8 @@ pub(in crate::resp) struct Delivery {
 
 impl Delivery {
     pub(in crate::resp) fn start(self: &Arc<Self>) {
-        // With few workers this is the worker of apply, which then wakes no thread.
-        let builder = FiberBuilder::new().name("deliver-notices").worker(client_workers().start);
+        // This is the worker of apply, which then wakes no thread.
+        let builder = FiberBuilder::new().name("deliver-notices").worker(HOME);
         let this = Arc::clone(self);
         builder.spawn(move || this.deliver_events()).detach();
         spawn_for(self, "watch-lag", |it| it.watch_lag());

@@ -176,6 +176,10 @@ impl PushQueues {
         })
     }
 
+    pub(in crate::resp) fn len(&self) -> usize {
+        self.all.lock(|all| all.len())
+    }
+
     pub(in crate::resp) fn push_queue(&self, connection: u64) -> Option<Arc<PushQueue>> {
         self.all.lock(|all| all.get(&connection).cloned())
     }

@@ -29,7 +29,7 @@ use super::{PERIOD, on_each_worker, resident_bytes};
 const GOAL: Line = Line { percent: 108, bytes: 16 << 20 };
 
 /// A pass copies at most this much, which it may need as further memory.
-const COPIED: Line = Line { percent: 12, bytes: 8 << 20 };
+pub(super) const COPIED: Line = Line { percent: 12, bytes: 8 << 20 };
 
 /// A pass that frees less has no gain. Several may follow each other, because contents that move
 /// into smaller blocks free their areas only with a later pass.

@@ -20,7 +20,7 @@ use fiber_runtime::{FiberBuilder, Handle, time};
 use kv_config::Settings;
 use kv_node::group::Group;
 use kv_node::group::memory_throttle::Throttled;
-use kv_process::metrics::process::kernel_bytes;
+use kv_process::metrics::process;
 use kv_process::runtime::in_background;
 use kv_values::budget::Part;
 
@@ -60,7 +60,7 @@ pub(super) fn follow(group: &Arc<Group>, settings: &Settings) {
     let group = Arc::clone(group);
     FiberBuilder::new()
         .name("defragment")
-        .worker(group.config.worker)
+        .worker(kv_process::runtime::HOME)
         .spawn(move || defragment(&group))
         .detach();
 }
@@ -80,12 +80,14 @@ fn run(group: &Group, mut container: Option<Container>) {
             group.memory.set_ceiling(data + container.free_bytes(resident));
         }
         let defragmenter = &group.memory.defragmenter;
+        let defragments = defragmenter.figures().is_running();
         let sample = Sample {
             resident,
             data: data.max(group.memory.limit()),
             buffers: budget.saturating_sub(group.store.budget.part(Part::Replaced) as u64),
             container: container.as_ref().map(Container::usable_bytes),
-            will_free: group.store.view().has_long_pin() || defragmenter.figures().is_running(),
+            will_free: group.store.view().has_long_pin() || defragments,
+            copies: if defragments { defragmenter::COPIED.at(data + budget) } else { 0 },
         };
         let before = std::mem::replace(&mut sampled_at, time::now());
         let grows_too_fast = pressure.throttles(sample, sampled_at - before);
@@ -124,9 +126,8 @@ fn on_each_worker<T: Send + 'static>(work: fn() -> T) -> Vec<T> {
     workers.filter_map(|worker| FiberBuilder::new().worker(worker).spawn(work).join().ok()).collect()
 }
 
-/// Without the pages of files, which the kernel drops before it ends a process.
 fn resident_bytes() -> u64 {
-    kernel_bytes("/proc/self/status", "RssAnon:")
+    process::resident().anonymous_bytes
 }
 
 /// The memory limit of the node's cgroup.

@@ -40,6 +40,8 @@ pub(super) struct Sample {
     pub(super) container: Option<u64>,
     /// A long pin keeps replaced values, or defragmentation runs.
     pub(super) will_free: bool,
+    /// The most that the copies of a running defragmentation add. That is no growth of writers.
+    pub(super) copies: u64,
 }
 
 /// See the module's documentation.
@@ -65,6 +67,8 @@ impl Pressure {
         if !sample.will_free || excess == 0 {
             self.paid = excess;
         }
+        let room = sample.container.map_or(u64::MAX, |most| most.saturating_sub(sample.resident));
+        let excess = excess.saturating_sub(sample.copies.min(room));
         if excess > self.paid {
             let is_far = excess > self.peak_data / 100 * SLOWER_PERCENT;
             let rate = RATE_BYTES.get() as u64 / if is_far { SLOWER_DIVISOR } else { 1 };
@@ -104,5 +108,15 @@ mod tests {
         assert_eq!(run(Sample { will_free: false, ..saving }, 4 * MIB), (4000, 0));
         assert_eq!(run(Sample { resident: 3000 * MIB, ..saving }, 0), (0, 0), "as with many connections");
         assert_eq!(run(Sample { data: i64::MAX as u64, ..saving }, 4 * MIB), (4000, 0));
+    }
+
+    #[test]
+    fn the_copies_of_a_defragmentation_slow_no_writer_unless_the_container_is_full() {
+        let above = Sample { resident: 1450 * MIB, data: 1000 * MIB, will_free: true, ..Sample::default() };
+        let copying = Sample { copies: 128 * MIB, ..above };
+        assert!(run(above, MIB / 8).1 > 0);
+        assert_eq!(run(copying, MIB / 8), (125, 0));
+        assert!((140..=150).contains(&run(copying, MIB).0), "writers are slowed after them");
+        assert!(run(Sample { container: Some(1450 * MIB), ..copying }, MIB / 8).1 > 0);
     }
 }
