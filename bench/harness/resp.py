@@ -13,9 +13,13 @@ class ErrorReply(Failure):
     """The server has answered with an error."""
 
 
+def bulk(word: bytes | str | int) -> bytes:
+    data = word if isinstance(word, bytes) else str(word).encode()
+    return b"$%d\r\n%b\r\n" % (len(data), data)
+
+
 def encode(command: Command) -> bytes:
-    words = [word if isinstance(word, bytes) else str(word).encode() for word in command]
-    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in words)
+    return b"*%d\r\n" % len(command) + b"".join(map(bulk, command))
 
 
 class Client:

@@ -61,6 +61,13 @@ def numbers(text: str) -> list[int]:
     return [positive(number) for number in text.split(",")]
 
 
+def other_build(text: str) -> tuple[str, Path]:
+    label, _, program = text.partition("=")
+    if not label or not Path(program).is_file():
+        raise argparse.ArgumentTypeError(f"expected LABEL=PROGRAM with a program that exists, got {text}")
+    return label, Path(program).resolve()
+
+
 def select(what: str, chosen: list[str], known: list[str]) -> list[str]:
     """Returns the chosen names in the order of `known`, or all if none is chosen."""
     for name in chosen:

@@ -359,12 +359,15 @@ class Sharded(Server):
 
 
 class Redis(Server):
-    """Redis or Valkey with an append-only file, and maybe with replicas."""
+    """Redis or Valkey with an append-only file, and maybe with replicas. Each process also gets `arguments`."""
 
-    def __init__(self, session: Session, name: str, program: Path, replicas: int = 0, fsync: str = "always") -> None:
+    def __init__(
+        self, session: Session, name: str, program: Path, replicas: int = 0, fsync: str = "always", arguments: Sequence[object] = ()
+    ) -> None:
         super().__init__(session, f"{name} {programs.version(program)}" + (f" x{replicas + 1}" if replicas else ""))
         self.title += "" if fsync == "always" else f", {fsync}"
         self.fsync = fsync
+        self.arguments = arguments
         self.program, self.replicas, self.needs_waitaof = program, replicas, replicas > 0
 
     def start(self) -> None:
@@ -372,7 +375,7 @@ class Redis(Server):
             directory, port = self.directory / str(number), free_port()
             directory.mkdir()
             command = [self.program, "--bind", "127.0.0.1", "--port", port, "--dir", directory, "--save", ""]
-            command += ["--appendonly", "yes", "--appendfsync", self.fsync, "--repl-diskless-sync-delay", 0]
+            command += ["--appendonly", "yes", "--appendfsync", self.fsync, "--repl-diskless-sync-delay", 0, *self.arguments]
             self.add(command + (["--replicaof", "127.0.0.1", self.nodes[0].port] if number else []), port)
 
     def is_ready(self) -> bool:
