@@ -12,6 +12,7 @@
 - `turns`: runs in turns, and their medians.
 - `callgrind`, `holds`: counts of instructions, and the longest hold of a job.
 - `tables`, `plot`: the output.
+- `sweep`: the rows of `bench/sweep`, and how they are measured.
 """
 
 
