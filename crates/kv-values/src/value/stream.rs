@@ -323,13 +323,12 @@ impl<'a> Stream<'a> {
         self.0.get(&field(b'p', &[group], &id.0.to_be_bytes())).map(pending)
     }
 
-    /// The pending entries of a group that [are idle](Pending::is_idle), the longest idle first.
+    /// The pending entries of a group that may [be idle](Pending::is_idle), the longest idle first.
     /// Those of one millisecond are in the order of their IDs.
-    pub fn idle(self, group: &'a [u8], now: u64, least: u64) -> impl Iterator<Item = (Id, Pending)> {
+    pub fn idle(self, group: &'a [u8], now: u64, least: u64) -> impl Iterator<Item = Id> {
         let all = self.0.as_large().expect("no stream is packed").deliveries(prefix(b'p', &[group]));
         all.take_while(move |(time, _)| least == 0 || *time <= now.saturating_sub(least))
-            .filter_map(move |(_, id)| Some((Id::of(id), self.pending(group, Id::of(id))?)))
-            .filter(move |(_, pending)| pending.is_idle(now, least))
+            .map(|(_, id)| Id::of(id))
     }
 
     /// The entry that a producer has added for a message.

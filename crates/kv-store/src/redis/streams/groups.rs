@@ -230,15 +230,17 @@ impl<'a> Claim<'a> {
     /// Returns the reply for an entry that it has claimed. One that was deleted is released, and is
     /// the error.
     fn take(&self, editor: &mut StreamEditor<'_>, id: Id) -> Result<Option<Reply>, Id> {
-        let Some(pairs) = editor.read().entry(id) else {
+        if !editor.read().has_entry(id) {
             return if editor.release(self.group, id) { Err(id) } else { Ok(None) };
-        };
+        }
         let before = match editor.read().pending(self.group, id) {
             Some(pending) if pending.is_idle(self.now, self.least_idle) => pending.deliveries,
             None if self.forces => 1,
             _ => return Ok(None),
         };
-        let reply = if self.only_ids { text(id) } else { entry((id, pairs)) };
+        // The editor keeps a decoded entry until its next edit.
+        let pairs = if self.only_ids { None } else { editor.read().entry(id) };
+        let reply = pairs.map_or_else(|| text(id), |pairs| entry((id, pairs)));
         let deliveries = self.deliveries.unwrap_or(before.saturating_add(u64::from(!self.only_ids)));
         editor.assign(
             self.group,

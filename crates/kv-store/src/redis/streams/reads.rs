@@ -247,8 +247,25 @@ pub(super) fn read_group(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result
                 reply => reply,
             };
             let idle = request.least_idle.map(|least| stream.idle(group, now, least));
-            for (id, before) in idle.into_iter().flatten().take_while(|_| change(batch)) {
-                let Some(pairs) = stream.entry(id) else { continue };
+            let mut trimmed_before = Id::ZERO;
+            for id in idle.into_iter().flatten() {
+                // As in Redis, a deleted entry stays pending. Trimmed ones may be millions.
+                if id < trimmed_before {
+                    batch.pass_key();
+                    continue;
+                }
+                if !change(batch) {
+                    break;
+                }
+                let Some((pairs, before)) = stream.entry(id).zip(stream.pending(group, id)) else {
+                    if trimmed_before == Id::ZERO {
+                        trimmed_before = if stream.len() == 0 { Id::MAX } else { stream.first() };
+                    }
+                    continue;
+                };
+                if request.least_idle.is_some_and(|least| !before.is_idle(now, least)) {
+                    continue;
+                }
                 let reply =
                     described(entry((id, pairs)), now.saturating_sub(before.delivered), before.deliveries);
                 let fits = entries.len() < request.most && portion.take(batch, &reply, effect_bytes);

@@ -160,8 +160,7 @@ fn the_index_of_deliveries_is_loaded_with_the_records_and_counts_as_memory() {
         StreamEditor(&mut editor).assign(b"g", Id::new(number, 0), &pending);
     }
     let loaded = Collection::large_of(Kind::Stream, &editor.edits);
-    let idle =
-        |least| Vec::from_iter(Stream(&loaded).idle(b"g", 5000, least).map(|(id, _)| id.milliseconds()));
+    let idle = |least| Vec::from_iter(Stream(&loaded).idle(b"g", 5000, least).map(|id| id.milliseconds()));
     assert_eq!([idle(1998), idle(2000), idle(9000)], [vec![1999, 1998], vec![], vec![]]);
     assert!(loaded.memory_bytes().unwrap() > loaded.bytes() + 2000 * 30);
 
