@@ -16,7 +16,7 @@ pub enum Kind {
     Set = 4,
     SortedSet = 5,
     Stream = 6,
-    /// A long string that was changed in part.
+    /// A long string that was changed in part, or has got a new TTL or name.
     Pieces = 7,
 }
 

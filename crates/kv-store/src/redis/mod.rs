@@ -367,7 +367,7 @@ pub(crate) fn string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Option<(Bytes
 #[inline(never)]
 fn any_string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Option<(Bytes, u64)>> {
     let Some(Item { value, deadline }) = batch.get(key) else { return Ok(None) };
-    if let Some(copied) = value.string_len().filter(|_| !matches!(value, Value::String(_))) {
+    if let Some(copied) = value.string_len().filter(|_| value.whole().is_none()) {
         if !batch.affords(copied) || !batch.hold(copied) {
             return Ok(None);
         }

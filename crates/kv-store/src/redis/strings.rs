@@ -258,7 +258,12 @@ fn getex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let until = deadline.resolve(words, batch.now(), current, "getex")?;
     let is_renewed = matches!(deadline, Deadline::At { .. });
     if is_renewed || (deadline != Deadline::Unsaid && until != current) {
-        expire_at(batch, words.get(1), &Value::String(value.clone()), until);
+        let mut stored = Value::String(value.clone());
+        if stored.is_worth_pieces() {
+            // It may count as pieces already.
+            stored = long_string(batch, words.get(1))?.0;
+        }
+        expire_at(batch, words.get(1), &stored, until);
     }
     Ok(Reply::Bulk(value))
 }

@@ -58,7 +58,7 @@ pub use reclaimer::{Reclaimer, lazily_freed};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     String(Bytes),
-    /// A collection, or a long string that was changed in part, see [`Kind::Pieces`].
+    /// A collection, or a long string that counts as pieces, see [`Kind::Pieces`].
     Collection(Collection),
 }
 

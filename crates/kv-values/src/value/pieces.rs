@@ -16,7 +16,7 @@ const WHOLE_BYTES: usize = 64 << 10;
 impl Value {
     /// The string, if it lies in one allocation.
     #[inline]
-    fn whole(&self) -> Option<&Bytes> {
+    pub fn whole(&self) -> Option<&Bytes> {
         match self {
             Value::String(value) => Some(value),
             Value::Collection(collection) => collection.as_uncut(),
