@@ -100,6 +100,11 @@ pub trait Status {
     /// Where the node stands, without waiting for anything.
     fn status(&self) -> NodeStatus;
 
+    /// As [`Status::status`], but it may lack the activity, which takes most of the time.
+    fn brief_status(&self) -> NodeStatus {
+        self.status()
+    }
+
     /// What is unsafe about the configuration, for people.
     fn warnings(&self) -> Vec<String>;
 

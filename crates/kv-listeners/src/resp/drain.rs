@@ -79,7 +79,7 @@ fn redirect_blocked_clients(server: &ServerState) {
 
 /// Whether the other voters that are up and do not drain are a majority.
 fn has_staying_majority(server: &ServerState, cluster: &dyn Cluster) -> bool {
-    let status = server.node.status();
+    let status = server.node.brief_status();
     let health = server.node.health();
     let is_up_voter = |id| health.up_except(status.id).any(|member| member.id == id && member.votes);
     let others = status.members.iter().filter(|member| is_up_voter(member.id));

@@ -92,7 +92,9 @@ impl OtherNodes {
         let routes = self.node.routes();
         let own = (routes.as_ref().map(|routes| routes.own.shard), cluster.id().0);
         let replica_sets = match &routes {
-            None => vec![(None, Description::of(self.node.status(), &self.node.health()).replica_set())],
+            None => {
+                vec![(None, Description::of(self.node.brief_status(), &self.node.health()).replica_set())]
+            }
             Some(routes) => {
                 at_once(routes.map.shards.keys(), |id| (Some(*id), cluster.replica_set(routes, *id)))
             }

@@ -67,6 +67,11 @@ pub struct Reported {
 
 impl StatusReporter {
     pub fn status_now(&self) -> NodeStatus {
+        NodeStatus { activity: self.activity(), ..self.status_without_activity() }
+    }
+
+    /// It reads no file and no metric.
+    pub fn status_without_activity(&self) -> NodeStatus {
         let summary = self.group.store.summary();
         let mut status = NodeStatus {
             id: self.group.id().0,
@@ -83,7 +88,6 @@ impl StatusReporter {
             disk_full: self.space.is_full(),
             open_listeners: self.auth.open_listeners(),
             backup: self.backup_status(),
-            activity: self.activity(),
             ..NodeStatus::default()
         };
         status.note = self.roster.note();

@@ -16,6 +16,9 @@ use super::text::Text;
 /// Linux reports times in ticks of this length on every architecture.
 const TICKS_PER_SECOND: f64 = 100.0;
 
+/// How often `INFO` reads the figures of the process again, as in Redis.
+const SAMPLE_PERIOD: Duration = Duration::from_millis(100);
+
 /// How often the limit of the container is read again.
 const LIMIT_PERIOD: Duration = Duration::from_secs(60);
 
@@ -46,6 +49,15 @@ pub struct Resident {
     pub anonymous_bytes: u64,
 }
 
+/// See [`recent`].
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Sample {
+    pub usage: Usage,
+    pub resident: Resident,
+    pub machine_bytes: u64,
+}
+
 /// Reads a file of the kernel. A simulated host has none: their figures would differ in each run.
 fn read(path: impl AsRef<Path>) -> std::io::Result<String> {
     if is_simulated() {
@@ -66,22 +78,7 @@ pub fn id() -> u32 {
 /// Reads the kernel's figures; zeros where `/proc` is not there.
 pub fn usage() -> Usage {
     // The resident memory in `stat` is less exact.
-    Usage { resident_bytes: resident().bytes, ..usage_without_resident() }
-}
-
-/// Reads the kernel's figures; zeros where `/proc` is not there.
-#[doc(hidden)]
-pub fn resident() -> Resident {
-    let status = read("/proc/self/status").unwrap_or_default();
-    let [bytes, peak_bytes, anonymous_bytes] =
-        ["\nVmRSS:", "VmHWM:", "RssAnon:"].map(|name| figure(&status, name) * 1024);
-    Resident { bytes, peak_bytes: peak_bytes.max(bytes), anonymous_bytes }
-}
-
-/// As [`usage`], which reads a second file for the resident memory.
-#[doc(hidden)]
-pub fn usage_without_resident() -> Usage {
-    let mut usage = Usage::default();
+    let mut usage = Usage { resident_bytes: resident().bytes, ..Usage::default() };
     if let Ok(stat) = read("/proc/self/stat") {
         // The program's name stands in parentheses and may hold blanks; fields are counted behind
         // it.
@@ -96,6 +93,42 @@ pub fn usage_without_resident() -> Usage {
         usage.started = boot_time() + ticks(19) / TICKS_PER_SECOND;
     }
     usage
+}
+
+/// Reads the kernel's figures; zeros where `/proc` is not there.
+#[doc(hidden)]
+pub fn resident() -> Resident {
+    let status = read("/proc/self/status").unwrap_or_default();
+    let [bytes, peak_bytes, anonymous_bytes] =
+        ["\nVmRSS:", "VmHWM:", "RssAnon:"].map(|name| figure(&status, name) * 1024);
+    Resident { bytes, peak_bytes: peak_bytes.max(bytes), anonymous_bytes }
+}
+
+/// Returns figures that are at most [`SAMPLE_PERIOD`] old. Reading them takes longer than the rest
+/// of `INFO`.
+#[doc(hidden)]
+pub fn recent() -> Sample {
+    static LAST: Spin<Option<(Instant, Sample)>> = Spin::new(None);
+    sampled(&LAST, SAMPLE_PERIOD, || Sample {
+        usage: usage(),
+        resident: resident(),
+        machine_bytes: machine_memory_bytes(),
+    })
+}
+
+/// Returns what `read` has returned within `period`, or calls it.
+fn sampled<T: Copy>(last: &Spin<Option<(Instant, T)>>, period: Duration, read: fn() -> T) -> T {
+    // A simulation has its own time.
+    if is_simulated() {
+        return read();
+    }
+    let now = time::now();
+    if let Some((_, figure)) = last.lock(|last| *last).filter(|(read_at, _)| now < *read_at + period) {
+        return figure;
+    }
+    let figure = read();
+    last.lock(|last| *last = Some((now, figure)));
+    figure
 }
 
 /// How long the calling thread has waited for a core; zero if the kernel does not count that.
@@ -115,16 +148,7 @@ fn figure(text: &str, name: &str) -> u64 {
 pub fn usable_memory_bytes() -> u64 {
     /// The status asks every few seconds, and the answer takes a dozen files.
     static LAST: Spin<Option<(Instant, u64)>> = Spin::new(None);
-    if is_simulated() {
-        return 0;
-    }
-    let now = time::now();
-    if let Some((_, bytes)) = LAST.lock(|last| *last).filter(|(read_at, _)| now < *read_at + LIMIT_PERIOD) {
-        return bytes;
-    }
-    let bytes = container_memory_bytes().unwrap_or_else(machine_memory_bytes);
-    LAST.lock(|last| *last = Some((now, bytes)));
-    bytes
+    sampled(&LAST, LIMIT_PERIOD, || container_memory_bytes().unwrap_or_else(machine_memory_bytes))
 }
 
 /// The limit of its control group, if that is within the memory of the machine.
@@ -137,8 +161,7 @@ pub fn container_memory_bytes() -> Option<u64> {
     cgroup::memory_limit(Path::new("/")).filter(|limit| *limit <= machine_memory_bytes())
 }
 
-#[doc(hidden)]
-pub fn machine_memory_bytes() -> u64 {
+fn machine_memory_bytes() -> u64 {
     figure(&read("/proc/meminfo").unwrap_or_default(), "MemTotal:") * 1024
 }
 

@@ -49,10 +49,12 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 /// As [`matches()`], but never yields. Reports its steps to `spend` now and then and at its end,
 /// and gives up with false when `spend` does.
 pub fn matches_within(pattern: &[u8], text: &[u8], mut spend: impl FnMut(usize) -> bool) -> bool {
-    let mut p = 0;
-    let mut t = 0;
+    // Most patterns begin with plain text.
+    let is_plain = |(own, byte): &(&u8, &u8)| own == byte && !matches!(own, b'*' | b'?' | b'[' | b'\\');
+    let mut p = pattern.iter().zip(text).take(TURN_STEPS / 2).take_while(is_plain).count();
+    let mut t = p;
     let mut star: Option<(usize, usize)> = None;
-    let mut steps = CALL_STEPS;
+    let mut steps = CALL_STEPS + p;
     while t < text.len() || pattern.get(p) == Some(&b'*') {
         if steps >= TURN_STEPS {
             if !spend(steps) {
@@ -103,6 +105,7 @@ pub fn literal_prefix(pattern: &[u8]) -> Vec<u8> {
 
 /// Matches `byte` against the first element of `pattern`, which is no star. Returns the verdict and
 /// the element's length.
+#[inline]
 fn one(pattern: &[u8], byte: u8) -> (bool, usize) {
     match *pattern {
         [] => (false, 0),

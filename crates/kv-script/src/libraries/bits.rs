@@ -21,6 +21,9 @@ pub(super) const ALL: &[(&str, Function)] = &[
 
 /// The lower 32 bits of a number, rounded to the nearest integer, of two to the even one.
 fn bits(call: &Arguments<'_>, index: usize) -> Result<i32> {
+    if let Value::Integer(number) = call.get(index) {
+        return Ok(*number as i32);
+    }
     let number = call.number(index)?.round_ties_even();
     Ok(if number.is_finite() { number.rem_euclid(4_294_967_296.0) as u32 as i32 } else { 0 })
 }

@@ -130,18 +130,31 @@ pub(crate) fn bitcount(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 fn count_ones(bytes: &[u8]) -> usize {
-    let (words, rest) = bytes.as_chunks();
-    let in_words = with_wide_vectors(
+    let (blocks, rest) = bytes.as_chunks::<128>();
+    let in_blocks = with_wide_vectors(
         #[inline(always)]
         || {
-            let mut ones = 0;
-            for word in words {
-                ones += u64::from_le_bytes(*word).count_ones() as usize;
+            // Adds words bit by bit, and counts only the carries of four (Harley and Seal).
+            let add = |a: u64, b: u64, c: u64| (a ^ b ^ c, a & b | (a ^ b) & c);
+            let [mut ones, mut twos, mut fours] = [[0_u64; 4]; 3];
+            for block in blocks {
+                let word = |index: usize| u64::from_le_bytes(block.as_chunks().0[index]);
+                for lane in 0..4 {
+                    let (sum, first) = add(ones[lane], word(lane), word(4 + lane));
+                    let (sum, second) = add(sum, word(8 + lane), word(12 + lane));
+                    let (pairs, carry) = add(twos[lane], first, second);
+                    ones[lane] = sum;
+                    twos[lane] = pairs;
+                    fours[lane] += u64::from(carry.count_ones());
+                }
             }
-            ones
+            let of_lane = |lane: usize| {
+                4 * fours[lane] + u64::from(2 * twos[lane].count_ones() + ones[lane].count_ones())
+            };
+            (0..4).map(of_lane).sum::<u64>()
         },
     );
-    in_words + rest.iter().map(|byte| byte.count_ones() as usize).sum::<usize>()
+    in_blocks as usize + rest.iter().map(|byte| byte.count_ones() as usize).sum::<usize>()
 }
 
 /// Reads the bit that `BITPOS` searches for.
@@ -274,6 +287,21 @@ impl Others {
         for ((any, several), byte) in self.0.iter_mut().zip(source) {
             *several |= *any & byte;
             *any |= byte;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ones_of_blocks_and_of_their_rest_are_counted() {
+        let mixed = Vec::from_iter((0..700_u32).map(|number| (number * number / 3) as u8));
+        for bytes in [mixed, vec![0xff; 700]] {
+            for part in (0..bytes.len()).map(|start| &bytes[start..]) {
+                assert_eq!(count_ones(part), part.iter().map(|byte| byte.count_ones() as usize).sum());
+            }
         }
     }
 }

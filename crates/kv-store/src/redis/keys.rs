@@ -150,6 +150,10 @@ pub(crate) fn keys(
 /// byte of the key count as work.
 pub(super) fn matches(batch: &WriteBatch<'_>, pattern: &[u8], key: &[u8]) -> bool {
     let mut free_steps = 4 * key.len() + 64;
+    if pattern == b"*" {
+        batch.take_turn(KEY_WORK);
+        return true;
+    }
     glob::matches_within(pattern, key, |steps| {
         let free = steps.min(free_steps);
         free_steps -= free;
@@ -293,14 +297,15 @@ pub(crate) fn move_to(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     if database == batch.database() {
         return Err(SAME_OBJECT.into());
     }
-    let moves = batch.get(key).is_some() && batch.get_from(database, key).is_none();
-    if moves {
+    let moved = batch.get(key).filter(|_| batch.get_from(database, key).is_none());
+    if let Some(item) = &moved {
+        super::spare_hashing(batch, key, &item.value);
         copy_to(batch, key, database, key)?;
         remove(batch, key);
         batch.notify(b'g', "move_from", key);
         batch.within(database, |batch| batch.notify(b'g', "move_to", key));
     }
-    Ok(flag(moves))
+    Ok(flag(moved.is_some()))
 }
 
 fn swapdb(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {

@@ -144,6 +144,10 @@ impl Status for Api {
         self.reporter.status_now()
     }
 
+    fn brief_status(&self) -> NodeStatus {
+        self.reporter.status_without_activity()
+    }
+
     fn warnings(&self) -> Vec<String> {
         self.auth.peer_port_warning().into_iter().map(str::to_owned).collect()
     }

@@ -79,7 +79,7 @@ fn timeout(word: &[u8]) -> Result<Option<Duration>, String> {
 fn await_replicas(context: &mut Context<'_>, wanted: usize, timeout: Option<Duration>) -> usize {
     const PAUSE: Duration = Duration::from_millis(2);
     let server = context.server;
-    let id = server.node.status().id;
+    let id = server.node.brief_status().id;
     let health = server.node.health();
     let voters = health.members.iter().filter(|member| member.votes).count();
     let mut count = health.up_except(id).filter(|member| member.votes).count().min(voters / 2);
@@ -116,7 +116,7 @@ pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arg
     let shard = context.server.node.routes().map_or(FIRST_SHARD, |routes| routes.own.shard);
     match subcommand {
         Cluster::Info => info(context),
-        Cluster::MyId => context.out.bulk(name_in(shard, context.server.node.status().id).as_bytes()),
+        Cluster::MyId => context.out.bulk(name_in(shard, context.server.node.brief_status().id).as_bytes()),
         Cluster::MyShardId => context.out.bulk(format!("{shard:040x}").as_bytes()),
         Cluster::Nodes => nodes(context),
         Cluster::Replicas => replicas(context, words.get(2)),
@@ -129,7 +129,7 @@ pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arg
 
 /// The state is that of the node's own shard: its slots are served whatever happens to the others.
 fn info(context: &mut Context<'_>) {
-    let status = context.server.node.status();
+    let status = context.server.node.brief_status();
     let all = Layout::all(context.server, context.connection);
     let served: usize =
         all.iter().filter(|it| it.replica_set.leader.is_some()).map(|it| it.slots.len()).sum();
@@ -187,7 +187,7 @@ fn replicas(context: &mut Context<'_>, name: &[u8]) {
 /// that loses the leader asks these. A node that is cut off, or is recovering and knows no leader,
 /// lists no slots, so that clients ask another node.
 fn slots(context: &mut Context<'_>) {
-    let status = context.server.node.status();
+    let status = context.server.node.brief_status();
     let health = context.server.node.health();
     if health.is_cut_off || status.role == Role::Starting && status.leader_id.is_none() {
         return context.out.array(0);
@@ -333,7 +333,7 @@ pub(in crate::resp) fn moved(
         }
         _ => return None,
     };
-    let status = server.node.status();
+    let status = server.node.brief_status();
     let nodes = match server.port_of(connection.local.port()) {
         Port::Cluster => Layout::own(server, connection)?.nodes,
         Port::Plain => Endpoint::list(connection, &status),

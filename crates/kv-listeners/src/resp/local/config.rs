@@ -57,55 +57,52 @@ pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Argum
     }
 }
 
-/// All settings with their values.
-fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
-    context.server.follow_settings();
-    let ServerState { config, settings, statistics, rdb_file, .. } = &**context.server;
+/// The settings whose name `is_asked`, with their values.
+fn all(context: &Context<'_>, mut is_asked: impl FnMut(&str) -> bool) -> Vec<(&'static str, String)> {
+    let server = &**context.server;
+    server.follow_settings();
+    let ServerState { config, settings, statistics, rdb_file, node, .. } = server;
     let latencies = &statistics.latencies;
-    let percentiles: Vec<String> = latencies.percentiles.lock(|all| all.iter().map(f64::to_string).collect());
-    let save_points = rdb_file.as_ref().map(|file| file.save_points.lock(|points| points.to_string()));
-    let defragments = context.server.node.cluster().is_some_and(|it| it.memory().defragmenter.is_enabled());
-    let channels = context.server.node.setting(CHANNELS_SETTING).unwrap_or(0);
-    let own = vec![
-        (DEFRAGMENTATION, if defragments { "yes" } else { "no" }.into()),
-        (TRACKING, if latencies.is_tracking.load(Ordering::Relaxed) { "yes" } else { "no" }.into()),
-        (PERCENTILES, percentiles.join(" ")),
-        (SAVE, save_points.unwrap_or_default()),
-        ("appendonly", if context.server.lifecycle.is_append_only() { "yes" } else { "no" }.into()),
-        ("appendfsync", "always".into()),
-        (MEMORY, context.server.max_memory().to_string()),
-        (POLICY_SETTING, context.server.policy().into()),
-        (CHANNELS_SETTING, Stored { name: CHANNELS_SETTING, value: channels }.to_string()),
-        ("maxmemory-samples", "5".into()),
+    let local = context.connection.local;
+    let yes_if = |is_on: bool| if is_on { "yes" } else { "no" }.to_owned();
+    let stored = |name| node.setting(name).unwrap_or(0);
+    let percentiles = || latencies.percentiles.lock(|all| Vec::from_iter(all.iter().map(f64::to_string)));
+    let save_points = || rdb_file.as_ref().map(|file| file.save_points.lock(|points| points.to_string()));
+    let own: [(&str, &dyn Fn() -> String); _] = [
+        (DEFRAGMENTATION, &|| yes_if(node.cluster().is_some_and(|it| it.memory().defragmenter.is_enabled()))),
+        (TRACKING, &|| yes_if(latencies.is_tracking.load(Ordering::Relaxed))),
+        (PERCENTILES, &|| percentiles().join(" ")),
+        (SAVE, &|| save_points().unwrap_or_default()),
+        ("appendonly", &|| yes_if(server.lifecycle.is_append_only())),
+        ("appendfsync", &|| "always".into()),
+        (MEMORY, &|| server.max_memory().to_string()),
+        (POLICY_SETTING, &|| server.policy().into()),
+        (CHANNELS_SETTING, &|| {
+            Stored { name: CHANNELS_SETTING, value: stored(CHANNELS_SETTING) }.to_string()
+        }),
+        ("maxmemory-samples", &|| "5".into()),
         // Connections have limits of their own.
-        ("maxmemory-clients", "0".into()),
-        ("databases", DATABASES.to_string()),
-        ("maxclients", config.max_clients.to_string()),
-        ("tcp-keepalive", config.keepalive.map_or(0, |time| time.as_secs()).to_string()),
-        ("timeout", config.idle_timeout.map_or(0, |timeout| timeout.as_secs()).to_string()),
-        (EVENTS_SETTING, Events(context.server.node.setting(EVENTS_SETTING).unwrap_or(0) as u16).letters()),
-        ("proto-max-bulk-len", config.limits.bulk_bytes.to_string()),
-        (
-            "cluster-enabled",
-            if context.server.port_of(context.connection.local.port()) == Port::Cluster {
-                "yes"
-            } else {
-                "no"
-            }
-            .into(),
-        ),
-        ("daemonize", "no".into()),
-        ("bind", context.connection.local.ip().to_string()),
-        ("port", context.connection.local.port().to_string()),
+        ("maxmemory-clients", &|| "0".into()),
+        ("databases", &|| DATABASES.to_string()),
+        ("maxclients", &|| config.max_clients.to_string()),
+        ("tcp-keepalive", &|| config.keepalive.map_or(0, |time| time.as_secs()).to_string()),
+        ("timeout", &|| config.idle_timeout.map_or(0, |timeout| timeout.as_secs()).to_string()),
+        (EVENTS_SETTING, &|| Events(stored(EVENTS_SETTING) as u16).letters()),
+        ("proto-max-bulk-len", &|| config.limits.bulk_bytes.to_string()),
+        ("cluster-enabled", &|| yes_if(server.port_of(local.port()) == Port::Cluster)),
+        ("daemonize", &|| "no".into()),
+        ("bind", &|| local.ip().to_string()),
+        ("port", &|| local.port().to_string()),
         // To its clients, every node is a master.
-        ("replicaof", String::new()),
-        ("slaveof", String::new()),
+        ("replicaof", &String::new),
+        ("slaveof", &String::new),
     ];
-    let numbers = settings.all().chain(FIXED.iter().copied());
-    own.into_iter()
-        .chain(files(context.server))
-        .chain(numbers.map(|(name, value)| (name, value.to_string())))
-        .collect()
+    let mut all =
+        Vec::from_iter(own.iter().filter(|it| is_asked(it.0)).map(|(name, value)| (*name, value())));
+    all.extend(files(server).into_iter().filter(|it| is_asked(it.0)));
+    let numbers = settings.all().chain(FIXED.iter().copied()).filter(|it| is_asked(it.0));
+    all.extend(numbers.map(|(name, value)| (name, value.to_string())));
+    all
 }
 
 /// The settings by which backup scripts find the RDB file, and clients the Unix socket.
@@ -147,8 +144,7 @@ fn get(context: &mut Context<'_>, words: Arguments<'_>) {
     {
         return context.out.error(&error);
     }
-    let mut chosen = all(context);
-    chosen.retain(|(name, _)| is_asked(name));
+    let chosen = all(context, is_asked);
     context.out.map(chosen.len(), context.session.version);
     for (name, value) in chosen {
         context.out.bulk(name.as_bytes());
@@ -158,7 +154,7 @@ fn get(context: &mut Context<'_>, words: Arguments<'_>) {
 
 /// Changes all settings of a command, or none.
 fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
-    let known = all(context);
+    let known = all(context, |_| true);
     let mut names: Vec<&str> = Vec::new();
     let mut changes = Vec::new();
     let mut is_tracking = None;

@@ -47,7 +47,7 @@ pub(in crate::resp) fn text(server: &ServerState, local: SocketAddr, wanted: &[S
     let is_wanted = |names: &[&str]| wanted.iter().any(|wanted| names.contains(&wanted.as_str()));
     let every = is_wanted(&["all", "everything"]);
     let usual = every || wanted.is_empty() || is_wanted(&["default"]);
-    let mut text = String::new();
+    let mut text = String::with_capacity(if usual { 8 << 10 } else { 1 << 10 });
     let is_sentinel = server.ports.kind(local.port()) == PortKind::Sentinel;
     let has_section = |title| match title {
         "Server" | "Clients" | "Stats" | "CPU" => true,
@@ -58,11 +58,13 @@ pub(in crate::resp) fn text(server: &ServerState, local: SocketAddr, wanted: &[S
     for (title, section) in SECTIONS.iter().filter(|(title, _)| has_section(*title)) {
         // As in Redis, two sections are shown on request only.
         let is_usual = !matches!(*title, "Commandstats" | "Latencystats");
-        if every || is_wanted(&[&title.to_ascii_lowercase()]) || (usual && is_usual) {
+        if every || wanted.iter().any(|name| name.eq_ignore_ascii_case(title)) || (usual && is_usual) {
             write!(text, "{}# {title}\r\n", if text.is_empty() { "" } else { "\r\n" })
                 .expect("writing to a String does not fail");
             section(&source, &mut |key, value| {
-                write!(text, "{key}:{value}\r\n").expect("writing to a String does not fail");
+                text.extend([key, ":"]);
+                write!(text, "{value}").expect("writing to a String does not fail");
+                text.push_str("\r\n");
             });
         }
     }
@@ -83,7 +85,7 @@ impl Source<'_> {
     }
 
     fn status(&self) -> &NodeStatus {
-        self.status.get_or_init(|| self.server.node.status())
+        self.status.get_or_init(|| self.server.node.brief_status())
     }
 }
 
@@ -134,9 +136,11 @@ fn server_section(source: &Source<'_>, put: Put<'_>) {
 fn clients_section(source: &Source<'_>, put: Put<'_>) {
     put("connected_clients", &source.server.listener.len());
     put("maxclients", &source.server.config.max_clients);
-    put("blocked_clients", &source.server.blocked.count.load(Ordering::Relaxed));
+    let blocked = source.server.blocked.count.load(Ordering::Relaxed);
+    put("blocked_clients", &blocked);
     put("tracking_clients", &source.server.tracking_table.clients());
-    let connections = source.server.listener.list();
+    let has_subscribers = !source.server.subscriptions.is_empty();
+    let connections = if has_subscribers || blocked > 0 { source.server.listener.list() } else { Vec::new() };
     put("pubsub_clients", &connections.iter().filter(|it| it.data.is_subscriber()).count());
     // `collect` would sort all keys at once.
     let mut keys = BTreeSet::new();
@@ -146,7 +150,8 @@ fn clients_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn memory_section(source: &Source<'_>, put: Put<'_>) {
-    let process::Resident { bytes: resident, peak_bytes: peak, anonymous_bytes } = process::resident();
+    let sample = process::recent();
+    let process::Resident { bytes: resident, peak_bytes: peak, anonymous_bytes } = sample.resident;
     let databases = source.server.node.databases();
     let dataset: u64 = databases.iter().map(|counts| counts.bytes).sum();
     let limited: u64 = databases.iter().map(DatabaseCounts::memory_bytes).sum();
@@ -157,12 +162,12 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
         ("used_memory", used),
         ("used_memory_rss", resident),
         ("used_memory_peak", peak),
-        ("total_system_memory", process::machine_memory_bytes()),
+        ("total_system_memory", sample.machine_bytes),
         ("used_memory_lua", kv_script::memory_bytes() as u64),
         ("maxmemory", source.server.max_memory()),
     ] {
         put(name, &bytes);
-        put(&format!("{name}_human"), &human(bytes));
+        put(&[name, "_human"].concat(), &human(bytes));
     }
     put("used_memory_dataset", &dataset);
     put("number_of_cached_scripts", &source.server.node.remembered_scripts());
@@ -174,7 +179,7 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     put("mem_clients_normal", &budget.used_by_clients());
     put("mem_budget_limit", &budget.limit());
     put("mem_budget_used", &budget.used());
-    budget.parts().for_each(|(name, bytes)| put(&format!("mem_budget_{name}"), &bytes));
+    budget.parts().for_each(|(name, bytes)| put(&["mem_budget_", name].concat(), &bytes));
     put("mem_fragmentation_ratio", &format_args!("{:.2}", resident as f64 / used.max(1) as f64));
     put("mem_fragmentation_bytes", &(resident.cast_signed() - used.cast_signed()));
     let allocated = limited + budget.used() as u64;
@@ -207,7 +212,7 @@ pub(super) fn memory_stats(context: &mut Context<'_>) {
         ("used_memory_overhead", "overhead.total"),
         ("used_memory_dataset", "dataset.bytes"),
     ];
-    let keys = context.server.node.status().keys;
+    let keys = context.server.node.brief_status().keys;
     let mut figures = vec![(Reply::text("keys.count"), redis::count(keys as usize))];
     let source = Source::new(context.server, context.connection.local);
     memory_section(&source, &mut |key, value| {
@@ -370,7 +375,7 @@ fn raft_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn cpu_section(_: &Source<'_>, put: Put<'_>) {
-    let usage = process::usage_without_resident();
+    let usage = process::recent().usage;
     put("used_cpu_sys", &format_args!("{:.6}", usage.system_seconds));
     put("used_cpu_user", &format_args!("{:.6}", usage.cpu_seconds - usage.system_seconds));
 }

@@ -60,7 +60,7 @@ impl Layout {
     }
 
     fn unsharded(server: &ServerState, connection: &Connection<Client>) -> Layout {
-        let mut own = Description::of(server.node.status(), &server.node.health());
+        let mut own = Description::of(server.node.brief_status(), &server.node.health());
         own.port_offset =
             server.ports.offset(PortKind::Cluster).filter(|_| server.ports.is_strict).unwrap_or(0);
         Layout {

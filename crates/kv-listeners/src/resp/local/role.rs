@@ -28,7 +28,7 @@ pub(super) enum Link {
 impl Role {
     /// `local` is the address that the client has reached.
     pub(super) fn of(server: &ServerState, local: SocketAddr) -> Role {
-        let status = server.node.status();
+        let status = server.node.brief_status();
         let health = server.node.health();
         let nodes = Endpoint::seen_from(local.ip(), &status);
         let (master_port, replica_port) = match server.ports.identity(local.port()) {
@@ -58,7 +58,7 @@ pub(super) fn is_replica(server: &ServerState, local: SocketAddr) -> bool {
     if server.ports.identity(local.port()) != Some(PortKind::Cluster) {
         return server.ports.kind(local.port()) == PortKind::Replica;
     }
-    let status = server.node.status();
+    let status = server.node.brief_status();
     Endpoint::seen_from(local.ip(), &status).first().is_some_and(|master| master.id != status.id)
 }
 

@@ -122,7 +122,7 @@ impl Master<'_> {
     fn of(server: &ServerState, local: SocketAddr) -> Option<Master<'_>> {
         let name = &server.node.settings()?.cluster;
         let master = watch::master(server);
-        let status = server.node.status();
+        let status = server.node.brief_status();
         let nodes = Endpoint::of(local.ip(), &status.members, Some(status.id), master);
         // A client would leave its master for a node that has only just started.
         let has_address = master.is_some() || !server.ports.is_strict;

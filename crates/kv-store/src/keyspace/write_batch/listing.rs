@@ -93,6 +93,12 @@ impl WriteBatch<'_> {
             false => bytes > MAX_REPLY_BYTES || self.stopped().is_some(),
         };
         let is_candidate = |key: &[u8]| key.starts_with(prefix) && (self.is_old() || is_wanted(key));
+        // The sort seldom reads a key if it has the first bytes after the prefix.
+        let with_head = |key: &[u8]| {
+            let mut head = [0; 16];
+            head.iter_mut().zip(&key[prefix.len()..]).for_each(|(own, byte)| *own = *byte);
+            (u128::from_be_bytes(head), Bytes::copy_from_slice(key))
+        };
         let mut found = Vec::new();
         let mut bytes = 0;
         let mut all_exist = self.unstored_count() == 0;
@@ -103,7 +109,7 @@ impl WriteBatch<'_> {
                     all_exist &= held.due() == 0;
                     bytes += key.len() + 16;
                     self.hold(Reply::ELEMENT_BYTES + key.len());
-                    turn::push(&mut found, Bytes::copy_from_slice(key));
+                    turn::push(&mut found, with_head(key));
                 } else if !key.starts_with(prefix) {
                     self.take_turn(CHANGE_WORK);
                 } else if !self.is_old() {
@@ -113,10 +119,7 @@ impl WriteBatch<'_> {
             });
         }
         found.extend(
-            self.unstored(self.database)
-                .map(Changed::key)
-                .filter(|key| is_candidate(key))
-                .map(Bytes::copy_from_slice),
+            self.unstored(self.database).map(Changed::key).filter(|key| is_candidate(key)).map(with_head),
         );
         self.count_work(found.len() * KEY_WORK + self.unstored_count() * CHANGE_WORK);
         if is_too_much(found.len(), bytes) {
@@ -128,13 +131,13 @@ impl WriteBatch<'_> {
         };
         Pace::new(&pass).sort(&mut found, Ord::cmp)?;
         found.dedup();
-        found.retain(|key| {
+        found.retain(|(_, key)| {
             self.pass_key();
             let is_shown =
                 if is_hidden(self.database, key) { prefix.starts_with(RESERVED) } else { self.serves(key) };
             is_shown && (all_exist || self.get(key).is_some()) && (!self.is_old() || is_wanted(key))
         });
-        Some(found)
+        Some(found.into_iter().map(|(_, key)| key).collect())
     }
 
     /// Returns about `limit` keys from the position `from` on.

@@ -289,10 +289,12 @@ pub(super) fn histogram(sketch: &[u8]) -> Result<Histogram> {
 }
 
 pub(super) fn histogram_of(registers: &[u8]) -> Histogram {
-    // A place for each byte needs no check of the index.
-    let mut counts = [0; 256];
-    registers.iter().for_each(|value| counts[usize::from(*value)] += 1);
-    std::array::from_fn(|value| counts[value])
+    // Neighbours are often equal, and would wait for each other at one counter.
+    let mut counts: [Histogram; 8] = [[0; 64]; 8];
+    for eight in registers.as_chunks::<8>().0 {
+        counts.iter_mut().zip(eight).for_each(|(own, value)| own[usize::from(value & 63)] += 1);
+    }
+    std::array::from_fn(|value| counts.iter().map(|own| own[value]).sum())
 }
 
 #[cfg(test)]

@@ -109,7 +109,7 @@ pub(in crate::resp) fn hold_writes(server: &ServerState) -> u64 {
 
 /// Has a node of this shard [`hold_writes`]. `None` if it is down, silent or of 0.4.0.
 fn hold_writes_at(server: &ServerState, id: u64) -> Option<u64> {
-    let status = server.node.status();
+    let status = server.node.brief_status();
     if id == status.id {
         return Some(hold_writes(server));
     }
@@ -125,7 +125,7 @@ fn hold_writes_at(server: &ServerState, id: u64) -> Option<u64> {
 fn announce(server: &ServerState, old_and_new: [u64; 2]) {
     let subscriber = server.listener.list().into_iter().find(|it| it.data.is_subscriber());
     let Some((subscriber, settings)) = subscriber.zip(server.node.settings()) else { return };
-    let nodes = Endpoint::list(&subscriber, &server.node.status());
+    let nodes = Endpoint::list(&subscriber, &server.node.brief_status());
     let address = |id| nodes.iter().find(|node| node.id == id).map(|it| format!("{} {}", it.host, it.port));
     let [old, Some(new)] = old_and_new.map(address) else { return };
     // The former leader may have been removed.
