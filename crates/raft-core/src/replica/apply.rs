@@ -49,6 +49,8 @@ pub(super) enum ApplyJob<O> {
     Restore(SnapshotMeta),
     /// Take a snapshot now; with `is_needed` even if nothing was applied since the last one.
     Snapshot { is_needed: bool },
+    /// A snapshot is saved. The next one may have become due meanwhile.
+    Saved,
 }
 
 impl<O> ApplyJob<O> {
@@ -160,6 +162,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                         self.is_missing.fetch_or(is_needed, Ordering::SeqCst);
                         self.snapshot(&mut machine);
                     }
+                    ApplyJob::Saved => self.snapshot_if_due(&mut machine),
                 }
             }
             self.results.answer(self.last.index);

@@ -156,6 +156,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 self.snapshots.note_durable(&meta);
                 self.core.step(Event::SnapshotSaved { meta: meta.clone() });
                 self.compact(meta);
+                self.apply.push(ApplyJob::Saved);
             }
             ReplicaEvent::Loaded(loaded) => {
                 let snapshot = self.snapshots.newest_index();

@@ -37,6 +37,21 @@ fn a_snapshot_shortens_the_log_and_serves_the_restart() {
 }
 
 #[test]
+fn a_snapshot_that_became_due_during_another_one_needs_no_further_write() {
+    simulate(2, small, |cluster| {
+        let leader = cluster.leader();
+        cluster.set_save_time(leader, Duration::from_secs(1));
+        cluster.propose(leader, &(0..60).collect::<Vec<_>>()).unwrap();
+        cluster.propose(leader, &(60..600).collect::<Vec<_>>()).unwrap();
+        assert_eq!(cluster.replica(leader).status().counters.snapshots_saved, 0);
+        cluster.wait("the second snapshot", |cluster| {
+            (cluster.replica(leader).status().snapshot_index > 600).then_some(())
+        });
+        cluster.end();
+    });
+}
+
+#[test]
 fn the_size_of_the_log_on_disk_is_bounded_however_small_the_commands() {
     let tune = |config: &mut ReplicaConfig| config.snapshot_wal_bytes = 200_000;
     simulate(6, tune, |mut cluster| {
