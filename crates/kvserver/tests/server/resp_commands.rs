@@ -379,6 +379,12 @@ fn tools_find_what_they_ask_for() {
         Reply::Array(vec![Reply::bulk("appendonly"), Reply::bulk("yes")])
     );
     assert_eq!(client.call("CONFIG GET nosuch"), Reply::Array(vec![]));
+    for command in ["CONFIG GET", "COMMAND LIST FILTERBY PATTERN"] {
+        let [fits, long] =
+            [16_384, 16_385].map(|bytes| client.call(&format!("{command} {}", "x".repeat(bytes))));
+        assert_eq!(fits, Reply::Array(vec![]));
+        assert!(matches!(&long, Reply::Error(error) if error.contains("16384 bytes")), "{long:?}");
+    }
     let all = client.call("CONFIG GET maxmemory* bind *of").array();
     for name in ["maxmemory", "maxmemory-samples", "maxmemory-clients", "bind", "replicaof", "slaveof"] {
         assert!(all.contains(&Reply::bulk(name)), "{name}");

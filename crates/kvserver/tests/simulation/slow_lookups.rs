@@ -41,7 +41,9 @@ fn restart_and_fail_over(cluster: &Cluster, shard: usize, lookup_time: Duration)
     let began = time::now();
     within(limit, || {
         let mut client = Client::connect(&witness).ok_or(format!("{witness} does not listen"))?;
-        let reply = client.call("PUBLISH lookups slow");
+        client.send("PUBLISH lookups slow");
+        // A node that does not know its users yet postpones the login.
+        let reply = client.receive(limit).map_err(|silence| format!("{witness}: {silence:?}"))?;
         reply.error_code().map_or(Ok(()), |_| Err(format!("{witness} answers {reply:?}")))
     });
     let took = time::now() - began;

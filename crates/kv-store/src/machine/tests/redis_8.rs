@@ -194,6 +194,8 @@ fn a_read_claims_the_longest_idle_entries_among_any_number_of_pending_ones() {
         "XREADGROUP GROUP g d CLAIM 1800000000000 STREAMS s > => [[s [[10004-0 [f v] 1700000000000 1]]]]",
         "XREADGROUP GROUP g d CLAIM 100 STREAMS s > => [[s [[10003-0 [f v] 200 1] [10002-0 [f v] 100 1]]]]",
         "XREADGROUP GROUP g d CLAIM 100 STREAMS s > => nil",
+        "XTRIM s MINID 10000 => 9999",
+        "XREADGROUP GROUP g d COUNT 1 CLAIM 0 STREAMS s > => [[s [[10000-0 [f v] 0 1]]]]",
     ];
     expect(&mut driver, START, &lines);
 }
