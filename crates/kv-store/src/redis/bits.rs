@@ -300,7 +300,10 @@ mod tests {
         let mixed = Vec::from_iter((0..700_u32).map(|number| (number * number / 3) as u8));
         for bytes in [mixed, vec![0xff; 700]] {
             for part in (0..bytes.len()).map(|start| &bytes[start..]) {
-                assert_eq!(count_ones(part), part.iter().map(|byte| byte.count_ones() as usize).sum());
+                assert_eq!(
+                    count_ones(part),
+                    part.iter().map(|byte| byte.count_ones() as usize).sum::<usize>()
+                );
             }
         }
     }
