@@ -486,7 +486,7 @@ impl<T: Send + Sync + 'static> Listener<T> {
             let _ = stream.set_keepalive(Some((idle, interval)));
         }
         let seat = self.placement().map(|it| it.first_seat(self.len()));
-        let workers = seat.map_or(0..usize::MAX, |seat| seat.worker..seat.worker + 1);
+        let builder = seat.map_or_else(|| FiberBuilder::new().balanced(), Seat::fiber);
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let connection = Arc::new(Connection {
             id,
@@ -506,7 +506,7 @@ impl<T: Send + Sync + 'static> Listener<T> {
         self.accepted.increment();
         let listed = Listed { listener: self.clone(), id };
         let serve = serve.clone();
-        let served = FiberBuilder::new().name("client").balanced_among(workers).spawn({
+        let served = builder.name("client").spawn({
             let connection = connection.clone();
             move || {
                 // Set on both sides: here before `is_stopping` is read, so that `stop` finds

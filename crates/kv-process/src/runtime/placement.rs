@@ -124,6 +124,11 @@ impl Placement {
 }
 
 impl Seat {
+    /// Returns the builder of a fiber on its worker.
+    pub fn fiber(self) -> FiberBuilder {
+        FiberBuilder::new().worker(if is_simulated() { HOME } else { self.worker })
+    }
+
     /// Makes a movable connection choose again after its next batch.
     pub fn expire(&mut self) {
         self.in_use = 0;
@@ -260,6 +265,18 @@ mod tests {
     fn workers_that_wait_for_a_core_are_saturated_only_if_the_node_gets_one() {
         assert_eq!(in_use(8, 60, &[many(900); 5]), [1; 5]);
         assert_eq!(in_use(8, 150, &[many(900); 5]), [2, 4, 8, 8, 8]);
+    }
+
+    #[test]
+    fn a_fiber_in_a_scope_runs_on_the_worker_of_its_seat() {
+        crate::runtime::start(fiber_runtime::Runtime::builder().workers(4)).unwrap().block_on(|| {
+            let thread = || std::thread::current().id();
+            for worker in (0..4).cycle().take(40) {
+                let builder = Seat { worker, ..Seat::default() }.fiber();
+                let found = fiber_runtime::scope(|scope| scope.spawn_with(builder, thread).join());
+                assert_eq!(found.unwrap(), FiberBuilder::new().worker(worker).spawn(thread).join().unwrap());
+            }
+        });
     }
 
     #[test]

@@ -3,8 +3,6 @@
 //! The first fiber of a connection owns it to the end. To move, that fiber lends the connection to
 //! a fiber of another worker, and waits.
 
-use fiber_runtime::FiberBuilder;
-
 use super::{ClientConnection, Disconnected};
 use crate::resp::push::queue::PushHandle;
 
@@ -39,8 +37,7 @@ impl ClientConnection<'_> {
     #[inline(never)]
     fn run_elsewhere(&mut self) -> Result<Exit, Disconnected> {
         tracing::debug!(target: "kvserver::resp::connection::moves", "a connection moves to another worker");
-        let builder =
-            FiberBuilder::new().name("client").balanced_among(self.seat.worker..self.seat.worker + 1);
+        let builder = self.seat.fiber().name("client");
         let connection = self.connection;
         let run = || if connection.lend() { self.run_here() } else { Err(Disconnected) };
         fiber_runtime::scope(|scope| scope.spawn_with(builder, run).join()).unwrap_or(Err(Disconnected))
