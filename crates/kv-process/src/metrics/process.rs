@@ -131,12 +131,6 @@ fn sampled<T: Copy>(last: &Spin<Option<(Instant, T)>>, period: Duration, read: f
     figure
 }
 
-/// How long the calling thread has waited for a core; zero if the kernel does not count that.
-pub(crate) fn time_without_core() -> Duration {
-    // The figures are the nanoseconds on a core, those in a run queue, and the number of turns.
-    Duration::from_nanos(figure(&read("/proc/thread-self/schedstat").unwrap_or_default(), " "))
-}
-
 /// The number after `name` in a file of the kernel; 0 if it is not there.
 fn figure(text: &str, name: &str) -> u64 {
     let number = text.split_once(name).and_then(|(_, rest)| rest.split_ascii_whitespace().next());

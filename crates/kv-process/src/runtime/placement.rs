@@ -21,7 +21,6 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::HOME;
 use super::stop::Stop;
-use crate::metrics::process::time_without_core;
 
 /// A moved connection has two stacks, so further connections stay on any worker.
 const MAX_MOVABLE: usize = 1024;
@@ -135,7 +134,7 @@ impl Seat {
     }
 }
 
-/// The workers that serve clients, of so many in use.
+/// Returns the workers that serve clients while the first `in_use` are in use.
 fn with_clients(in_use: usize) -> Range<usize> {
     if in_use < MANY_WORKERS { HOME..in_use } else { HOME + 1..in_use }
 }
@@ -182,7 +181,10 @@ struct Clocks {
 impl Clocks {
     fn of_thread() -> Clocks {
         let running = clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default();
-        Clocks { at: time::now(), running, waiting: time_without_core() }
+        // The second figure is the nanoseconds in a run queue. Not every kernel has the file.
+        let figures = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+        let waiting_ns = figures.split(' ').nth(1).and_then(|figure| figure.parse().ok()).unwrap_or(0);
+        Clocks { at: time::now(), running, waiting: Duration::from_nanos(waiting_ns) }
     }
 
     fn of_workers(workers: usize) -> Vec<Clocks> {

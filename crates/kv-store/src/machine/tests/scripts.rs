@@ -189,3 +189,26 @@ fn only_a_key_of_another_slot_has_a_cross_slot_effect() {
         }
     });
 }
+
+#[test]
+fn the_counts_of_reserved_keys_follow_changes_flushes_and_snapshots() {
+    let counts = |driver: &Driver| {
+        let hidden = driver.machine.store().view().hidden();
+        (hidden.scripts, driver.machine.summary().keys - hidden.keys)
+    };
+    let mut driver = store_after(&["SCRIPT", "LOAD", SCRIPT]);
+    for (words, expected) in [
+        (&["SCRIPT", "LOAD", SCRIPT][..], (1, 0)),
+        (&["EVAL", "return 2", "0"], (2, 0)),
+        (&["SET", "k", "v"], (2, 1)),
+        (&["FLUSHALL"], (2, 0)),
+        (&["SCRIPT", "FLUSH"], (0, 0)),
+    ] {
+        commit(&mut driver, |batch| drop(call(batch, words)));
+        assert_eq!(
+            [counts(&driver), counts(&Driver::restored(&driver.snapshot()))],
+            [expected; 2],
+            "{words:?}"
+        );
+    }
+}

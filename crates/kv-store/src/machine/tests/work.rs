@@ -164,23 +164,6 @@ fn a_new_ttl_or_name_reads_a_long_string_once_and_copies_nothing() {
 }
 
 #[test]
-fn the_counts_of_reserved_keys_follow_changes_flushes_and_snapshots() {
-    let mut driver = Driver::new();
-    let counts = |driver: &Driver| {
-        let hidden = driver.machine.store().view().hidden();
-        (hidden.scripts, driver.machine.summary().keys - hidden.keys)
-    };
-    for line in ["SCRIPT LOAD return(1)", "SCRIPT LOAD return(2)", "SCRIPT LOAD return(1)", "SET k v"] {
-        commit(&mut driver, line);
-    }
-    assert_eq!([counts(&driver), counts(&Driver::restored(&driver.snapshot()))], [(2, 1); 2]);
-    commit(&mut driver, "FLUSHALL");
-    assert_eq!(counts(&driver), (2, 0));
-    commit(&mut driver, "SCRIPT FLUSH");
-    assert_eq!(counts(&driver), (0, 0));
-}
-
-#[test]
 fn ranges_of_bits_cross_the_pieces_of_a_long_string() {
     let mut driver = Driver::new();
     for bit in [800_000, 32_767, 32_768, 32_770] {

@@ -189,9 +189,9 @@ fn a_short_log_that_takes_long_to_replay_gets_a_snapshot() {
         };
         client.call(&format!("SET key {}", "x".repeat(2 << 20)));
         // Each of them hashes the value.
-        each(client, "EXPIRE key 1000#", 0..100);
+        each(client, "COPY key copy REPLACE", 0..100);
         assert_eq!(snapshot(), 0);
-        each(client, "EXPIRE key 1000#", 100..540);
+        each(client, "COPY key copy REPLACE", 100..540);
         assert!(snapshot() > 500);
     });
 }
