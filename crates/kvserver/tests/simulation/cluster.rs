@@ -67,13 +67,22 @@ pub(crate) struct Cluster {
     pub(crate) layout: Layout,
     archive: Option<Archive>,
     machines: Spin<Vec<Arc<Machine>>>,
+    /// The [defects](crate::defects) that last, each with the address of its machine.
+    pub(crate) defects: Spin<Vec<(std::net::IpAddr, Defect)>>,
 }
+
+/// Harms one direction of a link.
+pub(crate) type Defect = Arc<dyn Fn() + Send + Sync>;
 
 impl Cluster {
     /// Starts all nodes, joins the shards, and waits until all are healthy.
     pub(crate) fn start(layout: Layout) -> Cluster {
-        let cluster =
-            Cluster { archive: layout.archives.then(Archive::new), layout, machines: Spin::default() };
+        let cluster = Cluster {
+            archive: layout.archives.then(Archive::new),
+            layout,
+            machines: Spin::default(),
+            defects: Spin::default(),
+        };
         for shard in 0..cluster.layout.shards {
             for _ in 0..cluster.layout.nodes {
                 cluster.new_machine(shard);
@@ -255,9 +264,14 @@ impl Cluster {
         self.links_of(machine, |from, to| network::reset(&from.host, &to.host));
     }
 
-    /// Heals all links of a machine.
+    /// Heals all links of a machine, apart from the defects that they have from their other ends.
     pub(crate) fn reconnect(&self, machine: &Machine) {
         self.links_of(machine, |from, to| network::heal(&from.host, &to.host));
+        let others = self.defects.lock(|defects| {
+            defects.retain(|(address, _)| *address != machine.host.ip());
+            defects.clone()
+        });
+        others.iter().for_each(|(_, harm)| harm());
     }
 
     /// Visits both directions of each link between a machine and the other nodes.

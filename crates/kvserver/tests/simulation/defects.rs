@@ -1,9 +1,11 @@
 //! Links that half work. Each defect hits the links between one machine and the other nodes, until
 //! [`Cluster::reconnect`]. Clients still reach the machine.
 
+use std::sync::Arc;
+
 use fiber_runtime::sim::{Host, network};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Defect};
 use crate::machine::Machine;
 
 /// The longest packet that a tunnel with a wrong MTU passes.
@@ -20,21 +22,36 @@ pub(crate) enum Direction {
 pub(crate) const DIRECTIONS: [Direction; 3] = [Direction::Out, Direction::In, Direction::Both];
 
 pub(crate) fn pass_short_packets(cluster: &Cluster, machine: &Machine, direction: Direction) {
-    visit(cluster, machine, direction, |from, to| network::limit_packets(from, to, SHORT_PACKET_BYTES));
+    keep(cluster, machine, direction, move |from, to| network::limit_packets(from, to, SHORT_PACKET_BYTES));
 }
 
 pub(crate) fn lose_packets(cluster: &Cluster, machine: &Machine, direction: Direction, percent: u8) {
-    visit(cluster, machine, direction, |from, to| network::lose_packets(from, to, percent));
+    keep(cluster, machine, direction, move |from, to| network::lose_packets(from, to, percent));
 }
 
 pub(crate) fn narrow(cluster: &Cluster, machine: &Machine, direction: Direction, bytes_per_second: u64) {
-    visit(cluster, machine, direction, |from, to| network::limit_rate(from, to, bytes_per_second));
+    keep(cluster, machine, direction, move |from, to| network::limit_rate(from, to, bytes_per_second));
 }
 
 /// Stalls one connection to each other node. New connections work.
 pub(crate) fn stall_connections(cluster: &Cluster, machine: &Machine) {
     visit(cluster, machine, Direction::Out, |from, to| {
         network::stall_connection(from, to);
+    });
+}
+
+/// Harms the links, and again when the repair of another machine has healed one of them.
+fn keep(
+    cluster: &Cluster,
+    machine: &Machine,
+    direction: Direction,
+    harm: impl Fn(&Host, &Host) + Copy + Send + Sync + 'static,
+) {
+    visit(cluster, machine, direction, |from, to| {
+        let [from, to] = [from.clone(), to.clone()];
+        let defect: Defect = Arc::new(move || harm(&from, &to));
+        defect();
+        cluster.defects.lock(|defects| defects.push((machine.host.ip(), defect)));
     });
 }
 

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fiber_runtime::sim::network;
 use fiber_runtime::time;
 
 use super::scenario;
+use crate::client::Client;
 use crate::cluster::{Cluster, Layout};
 use crate::defects::{self, DIRECTIONS, Direction};
 use crate::machine::Machine;
@@ -154,5 +156,24 @@ fn a_leader_with_a_slow_disk_gives_way_for_good() {
         let before = term(cluster);
         assert!(longest_pause(other, 40 * SECOND) < SECOND / 5);
         assert_eq!(term(cluster), before);
+    });
+}
+
+#[test]
+fn a_follower_whose_link_to_the_leader_passes_only_short_packets_is_not_ready_and_the_others_serve() {
+    scenario(Layout::default(), |cluster| {
+        let leader = cluster.leader(0);
+        let followers = cluster.followers(0);
+        network::limit_packets(&leader.host, &followers[0].host, 1400);
+        for _ in 0..15 {
+            for machine in [&leader, &followers[1]] {
+                let reply = Client::connect(machine).unwrap().call(&format!("SET long {}", "x".repeat(2000)));
+                assert_eq!(reply.error_code(), None);
+            }
+            time::sleep(Duration::from_secs(1));
+        }
+        assert!(followers[0].readiness().is_err());
+        cluster.reconnect(&leader);
+        cluster.await_health();
     });
 }

@@ -39,9 +39,9 @@ pub(crate) const WORKLOADS: [(&str, Workload); 10] = [
 ];
 
 /// The time that a running node has, after a write to its shard is acknowledged, to notify a
-/// subscriber or a cache, or to disconnect it. It is the manual's bound for the slowest links of a
-/// run.
-const PUSH_TIME: Duration = Duration::from_secs(10);
+/// subscriber or a cache, or to disconnect it. It is the manual's allowed lag, and 2 s to act on
+/// it. On lossy links, each of its twelve round trips counts with up to 400 ms.
+const PUSH_TIME: Duration = Duration::from_secs(13);
 
 /// The time that a node has to notify or disconnect a cache after a write to another shard.
 const REMOTE_PUSH_TIME: Duration = Duration::from_secs(20);
