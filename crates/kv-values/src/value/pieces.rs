@@ -102,7 +102,7 @@ impl Value {
             other => {
                 let old = other.into_string().unwrap_or_default();
                 if !counts_as_pieces && (stays_whole || old.len().max(end) <= WHOLE_BYTES) {
-                    return Value::String(overwritten(old.into(), offset, bytes).into());
+                    return Value::String(overwritten(with_room(old, end), offset, bytes).into());
                 }
                 if end == 0 {
                     return Value::Collection(Collection::uncut(old));
@@ -155,6 +155,17 @@ fn overlap(range: &Range<usize>, start: usize, length: usize) -> Range<usize> {
 
 fn put(pieces: &mut Collection, rank: usize, piece: &[u8]) {
     pieces.apply(&Edit::Put { field: &(rank as u32).to_be_bytes(), value: piece });
+}
+
+/// A shared string is copied once, with room for `length` bytes.
+#[inline]
+fn with_room(string: Bytes, length: usize) -> Vec<u8> {
+    if string.is_unique() {
+        return string.into();
+    }
+    let mut own = Vec::with_capacity(length.max(string.len()));
+    own.extend_from_slice(&string);
+    own
 }
 
 #[inline]
