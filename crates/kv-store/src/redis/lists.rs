@@ -54,9 +54,6 @@ pub(super) fn rows() -> Vec<Spec> {
     ])
 }
 
-/// The number of elements that a search reads at a time.
-const SEARCH_STEP: usize = 1024;
-
 const LEFT: bool = false;
 const RIGHT: bool = true;
 const SIDES: [&str; 2] = ["left", "right"];
@@ -184,31 +181,9 @@ fn equal(
     side: bool,
     most: usize,
 ) -> impl Iterator<Item = usize> {
-    let most = most.min(list.len());
-    let later = (SEARCH_STEP..most).step_by(SEARCH_STEP).take_while(|_| batch.stopped().is_none());
-    // A clone frees the text of the integers that were read from it.
-    let later = later.flat_map(move |first| {
-        Vec::from_iter(equal_within(
-            batch,
-            &list.clone(),
-            element,
-            side,
-            first..most.min(first + SEARCH_STEP),
-        ))
-    });
-    equal_within(batch, list, element, side, 0..most.min(SEARCH_STEP)).chain(later)
-}
-
-/// Does the search of [`equal`] among the elements whose distance from `side` is in `steps`.
-fn equal_within(
-    batch: &WriteBatch<'_>,
-    list: &Collection,
-    element: &[u8],
-    side: bool,
-    steps: Range<usize>,
-) -> impl Iterator<Item = usize> {
     let length = list.len();
-    let ranks = if side == LEFT { steps.clone() } else { length - steps.end..length - steps.start };
+    let steps = 0..most.min(length);
+    let ranks = if side == LEFT { steps.clone() } else { length - steps.end..length };
     steps
         .zip(metered(batch, list.walk(ranks, side)))
         .filter(move |(_, (own, _))| *own == element)

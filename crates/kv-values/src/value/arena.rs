@@ -1,5 +1,5 @@
-//! `Arena`: keeps the text that reads have made of the integers of a list or the entries of a
-//! stream, so that they can lend it as they lend any other record.
+//! `Arena`: keeps the text that reads have made of the entries of a stream, so that they can lend
+//! it as they lend any other record.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -42,7 +42,7 @@ enum Form {
     Bookmark(Shared<Bookmark>),
 }
 
-/// A large list or a stream. It keeps the text that reads have decoded until its next edit. A clone
+/// A stream. It keeps the text that reads have decoded until its next edit. A clone
 /// does not, so the store holds no text, and a long walk reads each part from a new clone.
 struct Coded {
     large: Shared<Large>,
@@ -53,7 +53,7 @@ impl Form {
     #[inline]
     fn large(kind: Kind, large: Shared<Large>) -> Form {
         match kind {
-            Kind::List | Kind::Stream => Form::Coded(Box::new(Coded { large, texts: Arena::default() })),
+            Kind::Stream => Form::Coded(Box::new(Coded { large, texts: Arena::default() })),
             _ => Form::Large(large),
         }
     }
@@ -65,7 +65,7 @@ impl Clone for Form {
         match self {
             Form::Packed(packed) => Form::Packed(packed.clone()),
             Form::Large(large) => Form::Large(large.clone()),
-            Form::Coded(coded) => Form::large(Kind::List, coded.large.clone()),
+            Form::Coded(coded) => Form::large(Kind::Stream, coded.large.clone()),
             Form::Uncut(uncut) => Form::Uncut(uncut.clone()),
             Form::Writer(writer) => Form::Large(writer.large.clone()),
             Form::Bookmark(bookmark) => Form::Bookmark(bookmark.clone()),

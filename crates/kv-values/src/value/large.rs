@@ -399,8 +399,7 @@ impl Large {
     fn splice_list(&mut self, ranks: Range<usize>, new: Option<Record<'_>>) {
         let len = self.ordered.len();
         let mut hashed_bytes = 0;
-        let texts = Arena::default();
-        let mut around = self.ordered.elements(ranks.start.saturating_sub(1)..ranks.end + 1, Some(&texts));
+        let mut around = self.ordered.range(ranks.start.saturating_sub(1)..ranks.end + 1);
         let mut read = || {
             let record = around.next().expect("the rank is below the length");
             let bytes = record::size(record);
@@ -438,7 +437,7 @@ impl Large {
             self.last_hash = added.last_hash;
         }
         let neighbour_bytes = hashed_bytes - removed.share.bytes;
-        self.allocated += neighbour_bytes + self.ordered.splice_as(ranks, new, Form::Integers);
+        self.allocated += neighbour_bytes + self.ordered.splice(ranks, new);
         self.count(removed.share, added.share);
     }
 

@@ -16,8 +16,7 @@
 //! [`Edit`](kv_protocol::command::edit::Edit) changes a collection. A [journal] lets it change a
 //! tree in place although the store has an earlier version.
 //!
-//! In memory, a large list of integers has leaves of varints, and the entries of a stream share
-//! the names of their fields within a leaf.
+//! In memory, the entries of a stream share the names of their fields within a leaf.
 
 mod allocation;
 mod arena;

@@ -38,7 +38,7 @@ const MAX_TIGHT_BYTES: usize = 32 << 10;
 /// The size up to which a level of a tree is likely to be in the cache.
 const MAX_CACHED_BYTES: usize = 256 << 10;
 
-/// Most records of a list or a stream that are decoded at a time. Many walks end early.
+/// Most entries of a stream that are decoded at a time. Many walks end early.
 const MAX_DECODED: usize = 128;
 
 /// The number of the child on each level, and then zeros.
@@ -144,7 +144,7 @@ impl Tree {
         self.elements(ranks, None)
     }
 
-    /// As [`Tree::range`], also for a list or a stream. `texts` keeps what is decoded.
+    /// As [`Tree::range`], also for a stream. `texts` keeps what is decoded.
     pub(super) fn elements<'a>(
         &'a self,
         mut ranks: Range<usize>,
@@ -158,7 +158,7 @@ impl Tree {
                 let (Position { slot, .. }, leaf) = self.locate(rank);
                 let leaf = leaf?;
                 // An entry is long, so a walk decodes at most twice as many as it has returned.
-                let wanted = if leaf.form() == Form::Entries { rank - first + 1 } else { MAX_DECODED };
+                let wanted = rank - first + 1;
                 records = leaf.read(slot, wanted.min(MAX_DECODED).min(ranks.end - rank), texts);
             }
             records.next()
@@ -221,11 +221,7 @@ impl Tree {
 
     /// Replaces the records with these ranks by one record, or by none.
     pub(super) fn splice(&mut self, ranks: Range<usize>, new: Option<Record<'_>>) -> usize {
-        self.splice_as(ranks, new, Form::Records)
-    }
-
-    /// As [`Tree::splice`]. See [`Splice::form`].
-    pub(super) fn splice_as(&mut self, ranks: Range<usize>, new: Option<Record<'_>>, form: Form) -> usize {
+        let form = Form::Records;
         assert!(ranks.end <= self.len(), "{ranks:?} of {} records", self.len());
         let is_at_end = ranks.start == 0 || ranks.end == self.len();
         let keeps_room = is_at_end && self.memory_bytes() > MAX_TIGHT_BYTES;

@@ -1,4 +1,4 @@
-//! Large lists of integers take little memory, and behave as any others.
+//! Large lists agree with a model.
 
 use bytes::Bytes;
 use fiber_runtime::sim::SplitMix64;
@@ -60,27 +60,7 @@ fn a_large_list_of_integers_and_texts_agrees_with_a_vector() {
 }
 
 #[test]
-fn a_large_list_of_integers_takes_about_the_memory_that_redis_needs_also_after_a_restart() {
-    const COUNT: u64 = 3000;
-    // The first integer, and the bytes of one in a listpack.
-    for (first, listpack) in [(200, 3), (1 << 30, 6), (1 << 62, 10)] {
-        let words: String =
-            (0..COUNT).map(|step| format!(" {}", first + step * (1 + first / 4000))).collect();
-        let mut driver = Driver::new();
-        driver.effects(START, &format!("RPUSH key{words}"));
-        driver.effects(START, "EXPIRE key 100");
-        // Loading checks the state hash and the counts.
-        let restored = Driver::restored(&driver.snapshot());
-        assert_eq!(stored(&restored), stored(&driver));
-        let redis = 64 + COUNT * listpack;
-        for bytes in [driver, restored].map(|it| it.machine.summary().databases[0].record_bytes) {
-            assert!(bytes <= redis * 13 / 10, "from {first}: {bytes}, not {redis}");
-        }
-    }
-}
-
-#[test]
-fn a_search_finds_elements_in_each_of_its_steps() {
+fn a_search_finds_elements_from_both_ends() {
     let mut driver = Driver::new();
     let mut model = Vec::from_iter((0..3500).map(|rank| (rank % 512).to_string()));
     driver.effects(START, &format!("RPUSH key {}", model.join(" ")));

@@ -26,9 +26,8 @@ mod work;
 
 mod history;
 
-mod integers;
-
 mod listings;
+mod lists;
 
 mod memory;
 

@@ -6,7 +6,6 @@ use kv_protocol::turn;
 
 use super::expiry::{Expiry, share_of};
 use super::{Chain, Large, Share, Totals, hash, key, ordinal, sort_key};
-use crate::value::arena::Arena;
 use crate::value::record::{self, Record};
 use crate::value::tree::Leaves;
 use crate::value::{Kind, Pace};
@@ -62,10 +61,10 @@ impl<'a> Additions<'a> {
             pace.step()?;
             let record = self.record(&edit);
             all.push(hash(record), record::size(record));
-            leaves.push_element(record.0);
+            leaves.push(record);
         }
         let ordered = leaves.into_tree();
-        let first_hash = ordered.elements(0..1, Some(&Arena::default())).next().map_or(0, hash);
+        let first_hash = ordered.range(0..1).next().map_or(0, hash);
         let Chain { share: Share { sum, bytes }, last_hash } = all;
         Some(Large { ordered, sum, bytes, first_hash, last_hash, ..Large::new(Kind::List) })
     }

@@ -9,9 +9,7 @@
 //! long list [have more](Splice::keeps_room).
 
 pub(super) mod entries;
-pub(super) mod integers;
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -46,8 +44,6 @@ pub(super) struct Leaf {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::value) enum Form {
     Records,
-    /// See [integers]. No search may read the tree.
-    Integers,
     /// See [entries].
     Entries,
 }
@@ -59,7 +55,7 @@ pub(super) struct Splice<'a> {
     /// The leaf grows to [`LEAF_BYTES`] at once, and does not shrink. So pushes and pops at an end
     /// of a long list allocate once for each leaf.
     pub(super) keeps_room: bool,
-    /// The form of a leaf that `new` begins. An element that is no integer gets a plain one.
+    /// The form of a leaf that `new` begins.
     pub(super) form: Form,
 }
 
@@ -86,11 +82,6 @@ impl Leaf {
     pub(super) fn of_one(record: Record<'_>, keeps_room: bool, form: Form) -> Leaf {
         if form == Form::Entries {
             return Leaf::of_entry(record);
-        }
-        let mut varint = Vec::new();
-        let is_integer = form == Form::Integers && integers::put(&mut varint, record.0);
-        if is_integer {
-            return Leaf::of_integers(&varint).expect("it has one");
         }
         let bytes = record::size(record);
         let room = (bytes + START_BYTES).max(if keeps_room { LEAF_BYTES } else { 0 });
@@ -121,16 +112,6 @@ impl Leaf {
         self.len.into()
     }
 
-    #[inline]
-    pub(super) fn form(&self) -> Form {
-        self.form
-    }
-
-    #[inline]
-    fn has_integers(&self) -> bool {
-        self.form == Form::Integers
-    }
-
     pub(super) fn used_bytes(&self) -> usize {
         self.record_bytes as usize + self.table_bytes()
     }
@@ -138,33 +119,25 @@ impl Leaf {
     /// The bytes of the starts.
     #[inline]
     fn table_bytes(&self) -> usize {
-        if self.has_integers() { 0 } else { self.len() * START_BYTES }
+        self.len() * START_BYTES
     }
 
     /// Returns the most bytes that the [joined](Leaf::join) leaf uses.
     #[inline]
     pub(super) fn joined_bytes(&self, next: &Leaf) -> usize {
-        // A byte of a varint makes at most three characters, a length and a start.
-        let bytes = |leaf: &Leaf| leaf.used_bytes() * if leaf.has_integers() { 4 + START_BYTES } else { 1 };
         match (self.form, next.form) {
             (Form::Entries, Form::Entries) => self.used_bytes() + self.appended_bytes(next),
             (Form::Entries, _) | (_, Form::Entries) => usize::MAX,
-            (own, other) if own == other => self.used_bytes() + next.used_bytes(),
-            _ => bytes(self) + bytes(next),
+            (Form::Records, Form::Records) => self.used_bytes() + next.used_bytes(),
         }
     }
 
     pub(super) fn join(&self, next: &Leaf) -> Leaf {
-        let joined = match (self.form, next.form) {
-            (Form::Integers, Form::Integers) => Leaf::of_integers(&[self.packed(), next.packed()].concat()),
-            (Form::Entries, _) => Leaf::new(&self.appended(next), Form::Entries),
-            _ => Leaf::new(&[self.to_records(), next.to_records()].concat(), Form::Records),
+        let packed = match self.form {
+            Form::Records => [self.packed(), next.packed()].concat(),
+            Form::Entries => self.appended(next),
         };
-        joined.expect("no leaf is empty")
-    }
-
-    fn to_records(&self) -> Cow<'_, [u8]> {
-        if self.has_integers() { integers::records(self.packed()).into() } else { self.packed().into() }
+        Leaf::new(&packed, self.form).expect("no leaf is empty")
     }
 
     #[inline]
@@ -207,21 +180,20 @@ impl Leaf {
     /// and leaves them in `texts`.
     #[inline(always)]
     pub(super) fn read<'a>(&'a self, slot: usize, count: usize, texts: Option<&'a Arena>) -> Records<'a> {
-        let slots = || slot.min(self.len())..self.len().min(slot + count);
-        let decoded = match self.form {
-            Form::Records => return self.records_from(slot),
-            Form::Integers => integers::records(self.varints(slots())),
-            Form::Entries => self.entries(slot, slots().len()),
-        };
-        Records(texts.expect("only lists and streams have such leaves").keep(decoded))
+        match self.form {
+            Form::Records => self.records_from(slot),
+            Form::Entries => {
+                let decoded = self.entries(slot, count.min(self.len().saturating_sub(slot)));
+                Records(texts.expect("only streams have such leaves").keep(decoded))
+            }
+        }
     }
 
-    /// `buffer` lends its memory. A leaf of integers has no first field: no search reads a list.
+    /// `buffer` lends its memory.
     #[inline]
     pub(super) fn first_field<'a>(&'a self, buffer: &'a mut entries::Field) -> &'a [u8] {
         match self.form {
             Form::Records => self.records_from(0).next().expect("no leaf is empty").0,
-            Form::Integers => &[],
             Form::Entries => {
                 *buffer = self.first_entry();
                 buffer
@@ -270,8 +242,6 @@ impl Leaf {
     pub(super) fn part(&self, slots: Range<usize>) -> Option<Leaf> {
         if slots.len() == self.len() && !self.is_oversized() {
             Some(self.clone())
-        } else if self.has_integers() {
-            Leaf::of_integers(self.varints(slots))
         } else if self.form == Form::Entries {
             Leaf::new(&[&self.buffer[..self.start(0)], &self.buffer[self.span(&slots)]].concat(), self.form)
         } else {
@@ -302,7 +272,6 @@ impl Leaf {
     pub(super) fn splice(&mut self, splice: &Splice<'_>) -> bool {
         match self.form {
             Form::Records => splice.form != Form::Entries && self.splice_records(splice, LEAF_BYTES),
-            Form::Integers => self.splice_integers(splice),
             Form::Entries => self.splice_entries(splice),
         }
     }
