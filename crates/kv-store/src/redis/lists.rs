@@ -1,7 +1,5 @@
 //! Commands on lists. The functions of the [blocking](super::blocking) ones do not wait.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
 use kv_values::value::{Collection, Kind};
