@@ -192,7 +192,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     snapshot_log_bytes: usize = "64MiB", "bytes, 64KiB to 64GiB", bytes(64 << 10, 64 << 30),
         "A snapshot is taken, and the log before it removed, when commands of this size have been logged, but not before the log is as large as the last snapshot. While the data is small, that happens earlier: when they are eight times as many as the data has, but at least 8 MiB. Smaller saves disk space and makes restarts faster, larger writes fewer snapshots. A node needs a disk of about four times its data, four times this value, and 64 MiB. When less is free than the next snapshot needs, it refuses writes that add data.";
     + snapshot_replay_ms: Duration = "0", "milliseconds, 0 to 86400000", milliseconds(0, 86_400_000),
-        "With a value other than 0, a node bounds the time of a restart: the replay of its log may take this long, or as long as the load of its snapshot. It then takes snapshots earlier, and slows writers if a snapshot is late. With 0, only the size of the log decides.";
+        "With a value other than 0, a node bounds the time of a restart: the replay of its log may take this long, or as long as the load of its snapshot. It then takes snapshots earlier, and slows writers if a snapshot is late. With 0, that time has no bound.";
     trailing_entries: usize = "10000", "entries, 0 to 10000000", count(0, 10_000_000),
         "Log entries that are kept after a snapshot covers them, so that a follower with a small lag gets entries and not a whole snapshot.";
     trailing_bytes: usize = "16MiB", "bytes, 0 to 16GiB", bytes(0, 16 << 30),

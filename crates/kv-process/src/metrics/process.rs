@@ -16,7 +16,7 @@ use super::text::Text;
 /// Linux reports times in ticks of this length on every architecture.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// How often `INFO` reads the figures of the process again, as in Redis.
+/// How often `INFO` reads the figures of the process again.
 const SAMPLE_PERIOD: Duration = Duration::from_millis(100);
 
 /// How often the limit of the container is read again.
@@ -77,8 +77,12 @@ pub fn id() -> u32 {
 
 /// Reads the kernel's figures; zeros where `/proc` is not there.
 pub fn usage() -> Usage {
-    // The resident memory in `stat` is less exact.
-    let mut usage = Usage { resident_bytes: resident().bytes, ..Usage::default() };
+    usage_with(resident())
+}
+
+/// The resident memory in `stat` is less exact.
+fn usage_with(resident: Resident) -> Usage {
+    let mut usage = Usage { resident_bytes: resident.bytes, ..Usage::default() };
     if let Ok(stat) = read("/proc/self/stat") {
         // The program's name stands in parentheses and may hold blanks; fields are counted behind
         // it.
@@ -109,10 +113,9 @@ pub fn resident() -> Resident {
 #[doc(hidden)]
 pub fn recent() -> Sample {
     static LAST: Spin<Option<(Instant, Sample)>> = Spin::new(None);
-    sampled(&LAST, SAMPLE_PERIOD, || Sample {
-        usage: usage(),
-        resident: resident(),
-        machine_bytes: machine_memory_bytes(),
+    sampled(&LAST, SAMPLE_PERIOD, || {
+        let resident = resident();
+        Sample { usage: usage_with(resident), resident, machine_bytes: machine_memory_bytes() }
     })
 }
 

@@ -20,7 +20,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let latency = |line, variant| local(line, Local::Latency(variant)).flags(MANAGES);
     let server = family("server", "", 2, [
         local("info [section...]", Local::Info).flags(ALWAYS | DIAGNOSTIC).categories("dangerous")
-            .doc("Reports the state of the node and its cluster.").differs("Has the fields that tools use, and a section `raft`."),
+            .doc("Reports the state of the node and its cluster.").differs("Has the fields that tools use, and a section `raft`. Resident memory and CPU time may be 100 ms old."),
         local("role", Local::Role).flags(OWN | FAST | DIAGNOSTIC).categories("admin dangerous")
             .doc("Returns whether this node takes writes, and the other members that are up."),
         local("time", Local::Time).flags(ALWAYS | FAST).doc("Returns this node's clock."),
