@@ -143,6 +143,12 @@ pub enum TransferRefused {
     /// No other voter answers and can serve.
     #[error("no other voter can take over")]
     NoSuccessor,
+    /// The node has no state to serve clients from.
+    #[error("node {to} is a witness, and cannot serve clients")]
+    Witness {
+        /// The node that should lead.
+        to: NodeId,
+    },
 }
 
 /// Why the core refused a proposal or a read. Nothing was appended: the client may retry.

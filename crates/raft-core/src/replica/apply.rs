@@ -32,6 +32,7 @@ use super::schedule::{Since, Sizes};
 use super::shared::Shared;
 use super::snapshots;
 use super::state_machine::{FrozenState, StateMachine};
+use super::witness;
 
 /// A job of the apply fiber, in the order of the core's effects.
 pub(super) enum ApplyJob<O> {
@@ -162,7 +163,12 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                         self.is_missing.fetch_or(is_needed, Ordering::SeqCst);
                         self.snapshot(&mut machine);
                     }
-                    ApplyJob::Saved => self.snapshot_if_due(&mut machine),
+                    ApplyJob::Saved => {
+                        if self.shared.is_witness {
+                            self.note_fetched();
+                        }
+                        self.snapshot_if_due(&mut machine);
+                    }
                 }
             }
             self.results.answer(self.last.index);
@@ -319,6 +325,9 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         let (store, id, sizes) = (self.store.clone(), meta.last, self.sizes.clone());
         let durable = self.durable;
         let progress = self.shared.progress.clone();
+        if self.shared.is_witness {
+            self.shared.disk.end_save(false);
+        }
         self.shared.disk.note_received(self.shared.wal_written());
         self.set_activity(Activity::Restore);
         let (restored, result) = snapshots::load_aside(move || {
@@ -361,15 +370,15 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
     fn snapshot(&mut self, machine: &mut S) {
         let is_new = self.is_missing.load(Ordering::SeqCst)
             || self.entries_since > 0 && !self.shared.disk.postpones_snapshot();
+        if is_new && self.shared.is_witness {
+            return self.fetch();
+        }
         // The file names the members and the last entry of its state.
         let is_described = !self.members.is_empty() && self.last.index >= self.durable;
         if !is_new || !is_described || self.shared.is_saving.swap(true, Ordering::SeqCst) {
             return;
         }
-        self.entries_since = 0;
-        self.bytes_since = 0;
-        self.wal_mark = self.shared.wal_written();
-        self.shared.disk.begin_save(self.wal_mark, self.shared.saved_bytes.load(Ordering::Relaxed));
+        self.begin_snapshot();
         let frozen = snapshots::counting_bytes(self.freeze(machine), self.shared.clone());
         let members = self.members.clone();
         let meta = SnapshotMeta { last: self.last, conf: members.conf_state() };
@@ -402,6 +411,35 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                 Err(error) => tracing::warn!(%error, index = meta.last.index, "cannot save a snapshot"),
             }
         });
+    }
+
+    fn begin_snapshot(&mut self) {
+        self.entries_since = 0;
+        self.bytes_since = 0;
+        self.wal_mark = self.shared.wal_written();
+        self.shared.disk.begin_save(self.wal_mark, self.shared.saved_bytes.load(Ordering::Relaxed));
+    }
+
+    /// Lets a witness ask its leader for a snapshot, one at a time.
+    fn fetch(&mut self) {
+        let newest = self.shared.newest_snapshot.lock(|newest| newest.index);
+        if self.shared.wanted_snapshot.load(Ordering::Relaxed) <= newest {
+            self.is_missing.store(false, Ordering::SeqCst);
+            self.begin_snapshot();
+            self.shared.wanted_snapshot.store(witness::wanted_entry(newest, self.last.index), Ordering::Relaxed);
+        }
+    }
+
+    /// Called when a witness has got a snapshot.
+    fn note_fetched(&mut self) {
+        let (store, newest) = (self.store.clone(), self.shared.newest_snapshot.lock(|newest| *newest));
+        if let Ok(file) = offload(move || store.file(newest)) {
+            self.sizes.lock(|sizes| sizes.saved(file.bytes()));
+        }
+        if self.shared.wanted_snapshot.load(Ordering::Relaxed) <= newest.index {
+            self.is_missing.store(false, Ordering::SeqCst);
+            self.shared.disk.end_save(true);
+        }
     }
 
     fn freeze(&mut self, machine: &mut S) -> Box<dyn FrozenState> {

@@ -199,6 +199,7 @@ impl<S: StateMachine> Replica<S> {
         bytes: usize,
         mut lengths: impl Iterator<Item = usize>,
     ) -> Result<Admission, ProposeError> {
+        self.refuse_proposal_at_witness()?;
         let limit = self.config.max_command_bytes;
         if bytes > limit
             && let Some(bytes) = lengths.find(|&bytes| bytes > limit)
@@ -247,10 +248,11 @@ impl<S: StateMachine> Replica<S> {
     /// # Errors
     /// A read may always be retried.
     pub fn read_barrier(&self, deadline: Instant) -> Result<Index, ReadError> {
-        if self.forwards { self.read_anywhere(deadline) } else { self.read_here(deadline) }
+        if self.forwards && !self.is_witness() { self.read_anywhere(deadline) } else { self.read_here(deadline) }
     }
 
     pub(super) fn read_here(&self, deadline: Instant) -> Result<Index, ReadError> {
+        self.refuse_read_at_witness()?;
         let _span = self.span("raft read");
         if let Some(index) = self.shared.immediate_read_index() {
             self.shared.count_reads(1);
@@ -492,8 +494,8 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// Asks members for the protocol that their programs know: those whose recorded one is too old
-    /// for the list that `edit` makes, and all before the first zone. Nodes without an answer are
-    /// left out.
+    /// for the list that `edit` makes, and all before the first zone or witness. Nodes without an
+    /// answer are left out.
     fn ask_protocols(&self, edit: &dyn Fn(&mut Membership), deadline: Instant) -> Vec<(NodeId, u16)> {
         let members = self.members();
         let mut target = Membership::clone(&members);

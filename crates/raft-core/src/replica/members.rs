@@ -35,9 +35,9 @@ pub enum ChangeError {
     #[error(transparent)]
     Impossible(#[from] MembershipError),
     /// Nothing was changed: a program of an earlier release would ignore the change and could lead
-    /// with the old members, or it does not know zones.
+    /// with the old members, or it does not know zones or witnesses.
     #[error(
-        "node {0} runs a release that cannot change members or record zones, or does not answer. Start it with this release, or remove it"
+        "node {0} runs a release that cannot change members or record zones or witnesses, or does not answer. Start it with this release, or remove it"
     )]
     Outdated(NodeId),
     /// Nothing was changed: an earlier change, or a new leader's first entry, was not committed in
@@ -323,7 +323,8 @@ fn refusal_to_step_aside(core: &Core, id: NodeId, except: &[NodeId]) -> Option<T
     if core.role() != Role::Leader {
         return Some(TransferRefused::NotLeader { leader: core.leader() });
     }
-    let has_others = core.membership().quorum().voters().any(|voter| voter != id && !except.contains(&voter));
+    let may_lead = |voter| voter != id && !except.contains(&voter) && !core.is_listed_witness(voter);
+    let has_others = core.membership().quorum().voters().any(may_lead);
     (!has_others).then_some(TransferRefused::NoSuccessor)
 }
 

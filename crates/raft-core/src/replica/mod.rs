@@ -106,6 +106,7 @@ mod start;
 mod stopped;
 mod storage;
 mod transfer;
+mod witness;
 
 pub(crate) mod addresses;
 mod observer;
@@ -154,6 +155,7 @@ pub use status::{ReplicaCounters, ReplicaStatus};
 pub use stopped::{ReadOnly, Stopped};
 pub use traces::EntryTrace;
 pub use transport::{Dropped, Forwarded, Transport, TransportError};
+pub use witness::Witness;
 
 #[cfg(test)]
 mod tests;

@@ -125,7 +125,7 @@ impl Preference {
         let members = core.membership();
         let own = priority(core, self.id);
         let rests = |id| self.rests.get(&id).is_some_and(|rest| now < rest.end);
-        let better = |member: &&Member| member.votes() && member.priority > own && !rests(member.id);
+        let better = |member: &&Member| member.is_data_voter() && member.priority > own && !rests(member.id);
         if members.is_joint() || !members.members().iter().any(|member| better(&member)) {
             self.end_trials();
             return None;

@@ -54,7 +54,8 @@ impl Promoter {
                 continue;
             }
             let limit = self.limit + transport.round_trip(learner.id).unwrap_or_default() * 2;
-            if now.saturating_duration_since(round.began) <= limit && !core.is_peer_stalled(learner.id) {
+            let loads = core.is_peer_stalled(learner.id) && !learner.witness;
+            if now.saturating_duration_since(round.began) <= limit && !loads {
                 ready = ready.or(Some(learner.id));
             }
             *round = Round { began: now, last: status.last.index };

@@ -28,6 +28,10 @@ const ROLES: [Role; 4] = [Role::Follower, Role::PreCandidate, Role::Candidate, R
 
 /// State shared by the parts of one replica.
 pub(super) struct Shared {
+    pub(super) is_witness: bool,
+    /// On a witness: the entry that its next snapshot must include. Written by the apply fiber.
+    /// Relaxed: it publishes nothing.
+    pub(super) wanted_snapshot: AtomicU64,
     /// Highest ticket that is durable. Written by the log thread.
     persisted: AtomicU64,
     /// Highest index that is applied and shown to readers. Written by the apply fiber.
@@ -84,7 +88,8 @@ pub(super) struct Shared {
     pub(super) declines: AtomicBool,
     /// A snapshot is being frozen or written.
     pub(super) is_saving: AtomicBool,
-    /// The bytes that all frozen states have written. Relaxed: it publishes nothing.
+    /// The bytes that all frozen states have written, or that a witness has received. Relaxed: it
+    /// publishes nothing.
     pub(super) saved_bytes: AtomicU64,
     pub(super) disk: DiskState,
     /// The last entry that the state machine has taken, also within a batch. Relaxed, too.
@@ -124,6 +129,7 @@ struct Ending {
 impl Shared {
     pub(super) fn new(
         id: NodeId,
+        is_witness: bool,
         gauge: Gauge,
         applied: Index,
         members: &Membership,
@@ -151,6 +157,8 @@ impl Shared {
             peers: Vec::new(),
         };
         Shared {
+            is_witness,
+            wanted_snapshot: AtomicU64::new(0),
             persisted: AtomicU64::new(0),
             applied: AtomicU64::new(applied),
             awaits_applied: AtomicBool::new(true),

@@ -44,7 +44,8 @@ impl<S: StateMachine> Replica<S> {
     /// Returns what fails about the snapshots now.
     pub fn snapshot_failures(&self) -> SnapshotFailures {
         let mut failures = self.shared.snapshot_failures.lock(|failures| failures.clone());
-        if self.shared.applied() >= failures.receive_index {
+        let reached = if self.is_witness() { self.newest_snapshot().index } else { self.shared.applied() };
+        if reached >= failures.receive_index {
             failures.receive = None;
         }
         failures.save = self.shared.hangs.lock(|hangs| hangs.save.clone()).or(failures.save);

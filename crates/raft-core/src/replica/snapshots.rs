@@ -197,12 +197,17 @@ impl<D: Disk, O: Send + 'static> SnapshotFiles for Receiving<D, O> {
         if chunk.term < self.shared.term() {
             return SnapshotAck::Refused(ChunkRefusal::Stale);
         }
-        if self.shared.is_stopping() || !self.shared.disk.may_receive() {
+        if self.shared.is_stopping() || !(self.shared.is_witness || self.shared.disk.may_receive()) {
             return SnapshotAck::Refused(ChunkRefusal::Unavailable);
         }
         let (from, term) = (chunk.from, chunk.term);
         let index = chunk.meta.last.index;
         let total = chunk.total;
+        // A witness that only shortens its log does not load meanwhile.
+        let is_fetched = self.shared.is_witness && index <= self.shared.last_entry().index;
+        if is_fetched {
+            self.shared.saved_bytes.fetch_add(chunk.data.len() as u64, Ordering::Relaxed);
+        }
         match self.store_chunk(chunk) {
             Ok((SnapshotAck::Complete(meta), members)) => {
                 self.shared.snapshot_failures.lock(|failures| failures.receive = None);
@@ -213,7 +218,7 @@ impl<D: Disk, O: Send + 'static> SnapshotFiles for Receiving<D, O> {
                 }
             }
             Ok((ack, _)) => {
-                if let SnapshotAck::Wanted { offset } = ack {
+                if let SnapshotAck::Wanted { offset } = ack && !is_fetched {
                     self.shared.progress.note_received(index, offset, total);
                 }
                 ack

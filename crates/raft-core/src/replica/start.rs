@@ -9,7 +9,7 @@ use fiber_runtime::sync::channel::{self, Receiver, Sender};
 use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::{FiberBuilder, Handle, sim};
 
-use crate::core::{Effect, EntryId, Membership, Restored};
+use crate::core::{Effect, EntryId, Index, Membership, Restored};
 use crate::snapshot::Spool;
 use crate::wal::{self, Disk, Recovered, Wal, WalEvent};
 
@@ -306,7 +306,8 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             let _ = nudger.try_send(ReplicaEvent::Nudge);
         });
         let gauge = Gauge::new(config.max_pending_commands, config.max_pending_bytes);
-        let shared = Arc::new(Shared::new(id, gauge, last.index, &members, progress, nudge));
+        let is_witness = durable == Index::MAX;
+        let shared = Arc::new(Shared::new(id, is_witness, gauge, last.index, &members, progress, nudge));
         shared.set_wal_stats(wal.stats());
         shared.newest_snapshot.lock(|newest| *newest = last);
 

@@ -76,6 +76,17 @@ pub trait StateMachine: Send + 'static {
         0
     }
 
+    /// Whether this node is a *witness*: it votes, and stores the log and a snapshot, but never
+    /// loads them. Called once, at the start. The replica then gives the state machine no command
+    /// and no snapshot, and refuses proposals and reads. It gets its snapshots from the leader.
+    ///
+    /// Set [`Member::witness`](crate::core::Member::witness) in the list of members, too. The
+    /// directory is that of any node, so it may be started again with a state machine that is no
+    /// witness. See [`Witness`](super::Witness).
+    fn is_witness(&self) -> bool {
+        false
+    }
+
     /// Applies one committed command. All later commands and reads of this node wait for it.
     fn apply(&mut self, id: EntryId, command: Bytes) -> Self::Output;
 

@@ -23,7 +23,7 @@ pub(super) struct Storage<S, D: Disk> {
     pub(super) evicted: Evicted,
     pub(super) store: Arc<SnapshotStore<D>>,
     pub(super) machine: S,
-    /// See [`StateMachine::durable_index`].
+    /// See [`StateMachine::durable_index`]. A witness needs no entry, so it has the highest index.
     pub(super) durable: Index,
     /// The members at the newest snapshot, or at the beginning of the log.
     pub(super) members: Membership,
@@ -54,7 +54,8 @@ pub(super) fn open<S: StateMachine, D: Disk>(
     // be the last copy.
     let store = SnapshotStore::read_only(disk.clone(), snapshot_dir, config.snapshots);
     let (mut members, mut snapshot_bytes) = (None, 0);
-    let durable = machine.durable_index();
+    let is_witness = machine.is_witness();
+    let durable = if is_witness { Index::MAX } else { machine.durable_index() };
     // Opens the log first: its lock protects the whole directory. A refused directory does not
     // change.
     let check = |identity: Option<&Identity>, recovered: &Recovered, evicted: &Evicted| {
@@ -63,7 +64,9 @@ pub(super) fn open<S: StateMachine, D: Disk>(
         if let Some(id) = recovered.snapshot.as_ref().map(|meta| meta.last) {
             let named = snapshots::restore(&store, id, &mut machine, durable, progress)?;
             present = if named.is_empty() { present } else { named };
-            machine.applied(id.index.max(durable));
+            if !is_witness {
+                machine.applied(id.index.max(durable));
+            }
             snapshot_bytes = store.file(id)?.bytes();
         }
         let (_, latest) = members_after(evicted, &present)?;
@@ -75,7 +78,9 @@ pub(super) fn open<S: StateMachine, D: Disk>(
         Wal::open_within(disk, wal_dir, wal_config, origin.beginning(), Some(log_memory), check)?;
     let members = members.unwrap_or_else(|| wal.identity().map_or(origin.founders(), Identity::founders));
     store.prepare()?;
-    refuse_state_ahead(durable, &recovered, &store)?;
+    if !is_witness {
+        refuse_state_ahead(durable, &recovered, &store)?;
+    }
     if wal.identity().is_none() {
         wal.identify(origin.identity_of_old_log())?;
     }

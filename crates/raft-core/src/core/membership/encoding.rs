@@ -2,11 +2,11 @@
 //! between nodes.
 //!
 //! ```text
-//!  0  u8   version: 1, or 2 with zones                     4  u64  cluster
+//!  0  u8   version: 1, 2 with zones, 3 with a witness      4  u64  cluster
 //!  1  u8   flags: 1 joint, 2 left by the leader itself    12  u16  number of members
 //!  2  u16  bytes of this head: 14                         14  members, each:
 //!
-//!      0  u16  bytes of this member after these two       19  u8   flags: 1 to be promoted, 2 has a zone
+//!      0  u16  bytes of this member after these two       19  u8   flags: 1 to be promoted, 2 has a zone, 4 witness
 //!      2  u64  number                                     20  i8   priority
 //!     10  u64  incarnation                                21  u16  protocol
 //!     18  u8   standing: 0 learner, 1 voter, 2 incoming,  23  u16  application
@@ -14,8 +14,8 @@
 //!                                                         then, with the flag 2: u8 bytes of the zone, text
 //! ```
 //!
-//! All numbers are little-endian. A list has version 2 only if a member has a zone. Programs that
-//! would drop the zones refuse it, and all others read a list without zones.
+//! All numbers are little-endian. A list has the lowest version that can hold it, which is its
+//! [`Membership::needed_protocol`]. So only programs that would drop a zone or a witness refuse it.
 //!
 //! # Later versions
 //!
@@ -29,11 +29,8 @@ use crate::core::types::NodeId;
 
 use super::{MAX_MEMBERS, MAX_ZONE_BYTES, Member, Membership, Standing};
 
-/// The version of a list without zones.
-const PLAIN_VERSION: u8 = 1;
-
-/// The version of a list with zones, and the newest that this file reads.
-const VERSION: u8 = 2;
+/// The newest version that this file reads.
+const VERSION: u8 = 3;
 
 /// The most bytes of one address: a DNS name and a port fit.
 const MAX_ADDRESS_BYTES: usize = 512;
@@ -48,6 +45,7 @@ const FLAG_JOINT: u8 = 1;
 const FLAG_AUTO_LEAVE: u8 = 2;
 const FLAG_PROMOTE: u8 = 1;
 const FLAG_ZONE: u8 = 2;
+const FLAG_WITNESS: u8 = 4;
 
 /// Bytes of a list before its members.
 const HEAD: usize = 1 + 1 + 2 + 8 + 2;
@@ -120,7 +118,7 @@ impl Member {
         out.put_u64_le(self.id.0);
         out.put_u64_le(self.incarnation);
         out.put_u8(self.standing.byte());
-        out.put_u8(flag(self.promote, FLAG_PROMOTE) | flag(!self.zone.is_empty(), FLAG_ZONE));
+        out.put_u8(flag(self.promote, FLAG_PROMOTE) | flag(!self.zone.is_empty(), FLAG_ZONE) | flag(self.witness, FLAG_WITNESS));
         out.put_i8(self.priority);
         out.put_u16_le(self.protocol);
         out.put_u16_le(self.application);
@@ -152,6 +150,7 @@ impl Member {
         member.standing = standing;
         let flags = head.get_u8();
         member.promote = flags & FLAG_PROMOTE != 0;
+        member.witness = flags & FLAG_WITNESS != 0;
         member.priority = head.get_i8();
         member.protocol = head.get_u16_le();
         member.application = head.get_u16_le();
@@ -190,7 +189,7 @@ impl Membership {
     pub fn encode(&self) -> Bytes {
         assert!(self.members.len() <= MAX_MEMBERS, "{} members do not fit", self.members.len());
         let mut out = Vec::with_capacity(self.bytes());
-        out.put_u8(if self.has_zones() { VERSION } else { PLAIN_VERSION });
+        out.put_u8(self.needed_protocol() as u8);
         out.put_u8(flag(self.is_joint, FLAG_JOINT) | flag(self.auto_leave, FLAG_AUTO_LEAVE));
         out.put_u16_le(HEAD as u16);
         out.put_u64_le(self.cluster);
@@ -206,7 +205,7 @@ impl Membership {
     pub fn decode(mut bytes: &[u8]) -> Result<Membership, MembershipDecodeError> {
         let mut head = take(&mut bytes, HEAD)?;
         let (version, flags) = (head.get_u8(), head.get_u8());
-        if !(PLAIN_VERSION..=VERSION).contains(&version) {
+        if !(1..=VERSION).contains(&version) {
             return fail(format!("version {version}, this program reads up to version {VERSION}"));
         }
         let later = usize::from(head.get_u16_le()).checked_sub(HEAD);

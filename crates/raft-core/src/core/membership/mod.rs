@@ -49,8 +49,8 @@ pub(super) use tracker::Tracker;
 pub use zones::MAX_ZONE_BYTES;
 
 /// The version of entries and messages that this program knows. Version 1 is the first with changes
-/// of the members. Version 2 adds zones and read points.
-pub const PROTOCOL: u16 = 2;
+/// of the members. Version 2 adds zones and read points, and version 3 witnesses.
+pub const PROTOCOL: u16 = 3;
 
 /// The most members of a cluster.
 pub const MAX_MEMBERS: usize = 1024;
@@ -98,6 +98,10 @@ pub struct Member {
     /// The group of members that may fail together, such as a data centre; empty for none. At most
     /// [`MAX_ZONE_BYTES`]. Only programs of [`PROTOCOL`] 2 read a list that has a zone.
     pub zone: String,
+    /// Whether it stores the log and a snapshot without loading them. A witness gets no transfer of
+    /// the leadership, whatever its priority. Only programs of [`PROTOCOL`] 3 read a list that has
+    /// a witness.
+    pub witness: bool,
 }
 
 impl Member {
@@ -114,6 +118,11 @@ impl Member {
     /// Whether it votes in the new half. Outside of a change there is no other half.
     pub fn votes(&self) -> bool {
         matches!(self.standing, Standing::Voter | Standing::Incoming)
+    }
+
+    /// Whether it [votes](Member::votes) and is no [witness](Member::witness).
+    pub fn is_data_voter(&self) -> bool {
+        self.votes() && !self.witness
     }
 
     /// Whether it votes in the old half of a joint membership.
@@ -248,7 +257,12 @@ impl Membership {
 
     /// The lowest [`PROTOCOL`] that a member needs to read this list and to keep all of it.
     pub fn needed_protocol(&self) -> u16 {
-        if self.has_zones() { 2 } else { 1 }
+        let needed = |member: &Member| match member {
+            Member { witness: true, .. } => 3,
+            Member { zone, .. } if !zone.is_empty() => 2,
+            _ => 1,
+        };
+        self.members.iter().map(needed).max().unwrap_or(1)
     }
 
     /// Adds or replaces a member. The result is a target for [`Membership::towards`].

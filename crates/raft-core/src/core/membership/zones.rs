@@ -8,18 +8,22 @@ use super::Membership;
 pub const MAX_ZONE_BYTES: usize = 64;
 
 impl Membership {
-    /// Returns how many voters may fail, whichever they are, so that a majority remains. A joint
-    /// membership needs one in both halves.
+    /// Returns how many voters may fail, whichever they are, so that a majority and a data voter
+    /// remain. A joint membership needs them in both halves.
     pub fn tolerated_failures(&self) -> usize {
-        let spare = |half: &Majority| half.voters().len().checked_sub(1).map(|others| others / 2);
+        let spare = |half: &Majority| {
+            let others = half.voters().len().checked_sub(1)?;
+            let with_data = half.voters().iter().filter(|id| self.get(**id).is_some_and(|it| !it.witness));
+            Some((others / 2).min(with_data.count().saturating_sub(1)))
+        };
         [&self.quorum.incoming, &self.quorum.outgoing].into_iter().filter_map(spare).min().unwrap_or(0)
     }
 
-    /// Whether a majority remains when all members of `zone` fail. The members without a zone count
-    /// as the zone with the empty name.
+    /// Whether a majority and a data voter remain when all members of `zone` fail. The members
+    /// without a zone count as the zone with the empty name.
     pub fn survives_loss_of(&self, zone: &str) -> bool {
         let remains = |id| self.get(id).map(|member| member.zone != zone);
-        !self.is_empty() && self.quorum.vote(remains) == VoteResult::Won
+        self.members.iter().any(|member| member.is_data_voter() && member.zone != zone) && self.quorum.vote(remains) == VoteResult::Won
     }
 
     /// The zones of all members, learners included, in ascending order and each once.
@@ -29,9 +33,5 @@ impl Membership {
         zones.sort_unstable();
         zones.dedup();
         zones
-    }
-
-    pub(super) fn has_zones(&self) -> bool {
-        self.members.iter().any(|member| !member.zone.is_empty())
     }
 }

@@ -47,6 +47,8 @@ pub(super) struct Leader {
     pub(super) transfer_failed: bool,
     /// Number of questions asked in this term, see `progress`.
     questions: u64,
+    /// The witnesses that want a snapshot, each with the entry that it must include.
+    pub(super) snapshot_requests: Vec<(NodeId, Index)>,
 }
 
 /// Election timeouts for which a removed member still receives the log.
@@ -120,10 +122,10 @@ impl Leader {
         }
     }
 
-    /// Returns the best next leader: the voter with the longest log, preferably one that was heard
-    /// recently and is not stalled.
+    /// Returns the best next leader: the data voter with the longest log, preferably one that was
+    /// heard recently and is not stalled.
     pub(super) fn transferee(&self, members: &Membership) -> Option<NodeId> {
-        let votes = |id: NodeId| members.get(id).is_some_and(Member::votes);
+        let votes = |id: NodeId| members.get(id).is_some_and(Member::is_data_voter);
         let candidates = self.peers.iter().filter(|(id, _)| votes(*id));
         candidates
             .max_by_key(|(id, progress)| {
@@ -200,6 +202,7 @@ impl Core {
             transfer: None,
             transfer_failed: false,
             questions: 0,
+            snapshot_requests: Vec::new(),
         }));
         self.leader = Some(id);
         self.links.lead(self.term);
@@ -506,9 +509,9 @@ impl Core {
     }
 
     /// Transfers the leadership (thesis §3.10). Does nothing if this node does not lead, or `to`
-    /// has been stalled for an election timeout, or is not another voter.
+    /// has been stalled for an election timeout, or is not another data voter.
     pub(super) fn transfer_leadership(&mut self, to: NodeId) {
-        let votes = self.membership().get(to).is_some_and(Member::votes);
+        let votes = self.membership().get(to).is_some_and(Member::is_data_voter);
         let RoleState::Leader(leader) = &mut self.role else { return };
         if !votes
             || leader.find(to).is_none()
@@ -517,6 +520,11 @@ impl Core {
         {
             return;
         }
+        self.begin_transfer(to);
+    }
+
+    pub(super) fn begin_transfer(&mut self, to: NodeId) {
+        let RoleState::Leader(leader) = &mut self.role else { return };
         leader.transfer = Some(Transfer { to, elapsed: 0, asked: false });
         self.advance_transfer(to);
     }
@@ -534,6 +542,7 @@ impl Core {
             return Err(TransferRefused::NotLeader { leader: self.leader });
         };
         match leader.find(to) {
+            _ if self.is_listed_witness(to) => Err(TransferRefused::Witness { to }),
             Some(progress) if progress.state == ReplicationState::Snapshot => {
                 Err(TransferRefused::Behind { to })
             }
@@ -552,7 +561,7 @@ impl Core {
     /// `except`.
     #[cfg(feature = "replica")]
     pub(crate) fn successor(&self, except: &[NodeId]) -> Option<NodeId> {
-        let votes = |id| self.membership().get(id).is_some_and(Member::votes);
+        let votes = |id| self.membership().get(id).is_some_and(Member::is_data_voter);
         let can_lead = |peer: &PeerStatus| {
             let is_fed = peer.recent_active && peer.state != ReplicationState::Snapshot;
             is_fed && votes(peer.id) && !except.contains(&peer.id) && !self.is_peer_stalled(peer.id)

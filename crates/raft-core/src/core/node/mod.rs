@@ -25,6 +25,7 @@ mod loading;
 mod members;
 mod output;
 mod stalls;
+mod witness;
 
 pub use forced::FORCED_TERM_GAP;
 #[cfg(feature = "replica")]
@@ -143,6 +144,8 @@ pub struct Core {
     disk: disk::DiskWatch,
     apply_watch: stalls::ApplyWatch,
     apply_round: loading::ApplyRound,
+    /// Set if this node is a witness.
+    witness: Option<witness::Witness>,
     /// See [`Core::limit_unapplied_memory`].
     max_unapplied_memory: u64,
     /// Pending effects. The entries to write or apply are in `effect_runs`.
@@ -266,6 +269,7 @@ impl Core {
             disk: disk::DiskWatch::default(),
             apply_watch: stalls::ApplyWatch::default(),
             apply_round: loading::ApplyRound::loading(applied, commit),
+            witness: None,
             max_unapplied_memory: u64::MAX,
             effects: Vec::new(),
             effect_runs: VecDeque::new(),
@@ -485,6 +489,7 @@ impl Core {
         self.catch_up.tick(self.leader.is_some());
         self.tick_links();
         self.tick_disk();
+        self.tick_witness();
         if matches!(self.role, RoleState::Leader(_)) {
             self.tick_leader();
         } else if self.take_postponed_campaign() {
@@ -508,6 +513,9 @@ impl Core {
         }
         if self.handle_trial(&message) {
             return;
+        }
+        if let Body::RequestVote(request) = &message.body {
+            self.note_candidate(request.last);
         }
         if message.term > self.term {
             match &message.body {

@@ -12,10 +12,11 @@
 //!
 //! A node is *stalled* after a fifth of the timeout without progress, while it [loads or
 //! lags](super::loading), while its [links](super::links) or its [disk](super::disk) keep it from
-//! leading, and while its application declines the leadership. It reports that to its leader,
-//! accepts no transfer, and campaigns later than the others. It still campaigns, because it may
-//! have the only log that can win. If it wins with a backlog, it asks in the same way, and
-//! transfers an election timeout after the first "yes". None of this affects safety.
+//! leading, and while its application declines the leadership. A [witness](super::witness) always
+//! is. A stalled node reports that to its leader, accepts no transfer, and campaigns later than the
+//! others. It still campaigns, because it may have the only log that can win. If it wins with a
+//! backlog, it asks in the same way, and transfers an election timeout after the first "yes". None
+//! of this affects safety.
 //!
 //! # The token
 //!
@@ -26,7 +27,7 @@
 //!
 //! ```text
 //!   bit 44       set
-//!   bits 42..44  0 question, 1 applied, 2 stalled
+//!   bits 42..44  0 question, 1 applied, 2 stalled, 3 a witness wants a snapshot
 //!   bits 0..42   the low bits of the index in question
 //! ```
 
@@ -39,10 +40,11 @@ use crate::core::types::{Index, NodeId};
 
 use super::{Core, RoleState};
 
-const INDEX: ReadToken = (1 << 42) - 1;
+pub(super) const INDEX: ReadToken = (1 << 42) - 1;
 const QUESTION: ReadToken = 0b100 << 42;
 const APPLIED: ReadToken = 0b101 << 42;
 const STALLED: ReadToken = 0b110 << 42;
+pub(super) const WANTS_SNAPSHOT: ReadToken = 0b111 << 42;
 
 /// A node is stalled after the timeout divided by this.
 const STALL_DIVISOR: u32 = 5;
@@ -132,7 +134,7 @@ impl Stalls {
 
 /// Whether a token belongs to this module, and not to a round of reads.
 pub(crate) fn is_about_apply(token: ReadToken) -> bool {
-    matches!(token & !INDEX, QUESTION | APPLIED | STALLED)
+    matches!(token & !INDEX, QUESTION | APPLIED | STALLED | WANTS_SNAPSHOT)
 }
 
 impl Core {
@@ -177,6 +179,7 @@ impl Core {
         timeout.is_some_and(|timeout| ticks > timeout / STALL_DIVISOR || declines || self.has_backlog())
             || self.links.stands_back()
             || self.disk.rests()
+            || self.witness.is_some()
     }
 
     /// Ticks that this node waits longer before it campaigns.
@@ -184,7 +187,8 @@ impl Core {
         if !self.is_stalled() {
             return 0;
         }
-        let delay = self.timeout_ticks().saturating_mul(CAMPAIGN_DELAY_TIMEOUTS);
+        let usual = self.timeout_ticks().saturating_mul(CAMPAIGN_DELAY_TIMEOUTS);
+        let delay = self.witness_delay().unwrap_or(usual);
         if self.links.stands_back() { delay.max(self.ticks_in(STANDING_BACK_DELAY)) } else { delay }
     }
 
@@ -267,6 +271,9 @@ impl Core {
     }
 
     pub(super) fn handle_apply_report(&mut self, from: NodeId, token: ReadToken) {
+        if token & !INDEX == WANTS_SNAPSHOT {
+            return self.note_snapshot_request(from, token);
+        }
         let ticks = self.timeout_ticks();
         if let RoleState::Leader(leader) = &mut self.role {
             leader.stalls.reports.insert(from, (token, ticks));

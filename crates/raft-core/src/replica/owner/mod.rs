@@ -136,12 +136,15 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         if parts.is_guarded {
             core.guard_against_forced_leaders();
         }
+        if parts.shared.is_witness {
+            core.act_as_witness();
+        }
         core.campaign_only_as(&parts.incarnations.0, parts.incarnations.1);
         let heartbeat = parts.config.core.heartbeat_ticks;
         let election = parts.config.core.election_ticks;
         let election_timeout = parts.config.tick * election;
         core.set_time(time::since_boot());
-        core.use_leases(election_timeout, parts.asks_for_lease);
+        core.use_leases(election_timeout, parts.asks_for_lease && !parts.shared.is_witness);
         let watchdog = Watchdog::new(&parts.config, parts.stall_timeout);
         core.watch_apply(watchdog.timeout_ticks);
         core.watch_links_and_disk(parts.config.tick);

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use fiber_runtime::{time, yield_last};
 
-use crate::core::{Event, Message};
+use crate::core::{Event, Message, SnapshotMeta};
 use crate::replica::apply::ApplyJob;
 use crate::replica::event::ReplicaEvent;
 use crate::replica::transfer::TransferEnd;
@@ -56,6 +56,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             if ticks > 0 {
                 self.measure_links();
                 self.watch_jobs(ticks);
+                self.exchange_snapshots();
                 self.core.step(Event::Tick);
             }
             self.points.work(&mut self.core, now);
@@ -151,13 +152,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             ReplicaEvent::Propose(proposal) => self.requests.add_proposal(proposal),
             ReplicaEvent::ReadMessage(message) => self.points.receive(&mut self.core, message),
             ReplicaEvent::Apply(job) => self.apply.push(job),
-            ReplicaEvent::SnapshotSaved(meta) => {
-                self.counters.snapshots_saved += 1;
-                self.snapshots.note_durable(&meta);
-                self.core.step(Event::SnapshotSaved { meta: meta.clone() });
-                self.compact(meta);
-                self.apply.push(ApplyJob::Saved);
-            }
+            ReplicaEvent::SnapshotSaved(meta) => self.snapshot_saved(meta),
             ReplicaEvent::Loaded(loaded) => {
                 let snapshot = self.snapshots.newest_index();
                 self.loads.finish(&mut self.core, loaded, snapshot);
@@ -168,6 +163,9 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 self.snapshots.prune(&self.core);
             }
             ReplicaEvent::SnapshotReceived { from, term, meta, members } => {
+                if self.shared.is_witness && !members.is_empty() {
+                    self.snapshots.note_fetched(&meta);
+                }
                 self.core.receive_snapshot(from, term, meta, members);
             }
             ReplicaEvent::SnapshotSent { to, end: TransferEnd { sent, part, damaged } } => {
@@ -185,6 +183,28 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             ReplicaEvent::TransferTo(request) => self.membership_driver.transfer(request),
             ReplicaEvent::ChangeMembers(request) => self.membership_driver.change(request),
             ReplicaEvent::Campaign => self.core.step(Event::Campaign),
+        }
+    }
+
+    fn snapshot_saved(&mut self, meta: SnapshotMeta) {
+        self.counters.snapshots_saved += 1;
+        self.snapshots.note_durable(&meta);
+        self.core.step(Event::SnapshotSaved { meta: meta.clone() });
+        self.compact(meta);
+        self.apply.push(ApplyJob::Saved);
+    }
+
+    /// Lets a witness ask for a snapshot and use it, and a leader answer such requests.
+    fn exchange_snapshots(&mut self) {
+        if self.shared.is_witness {
+            if let Some(meta) = self.snapshots.take_fetched(&self.core, self.applied) {
+                tracing::info!(index = meta.last.index, "fetched a snapshot");
+                self.snapshot_saved(meta);
+            }
+            self.core.want_snapshot(self.snapshots.wanted());
+        }
+        for (to, wanted) in self.core.take_snapshot_requests() {
+            self.snapshots.serve_witness(to, wanted, &self.core, &mut self.apply, &self.sender);
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use fiber_runtime::offload;
 use fiber_runtime::sync::channel::Sender;
@@ -36,6 +37,10 @@ pub(super) struct Snapshots<D: Disk> {
     parts: BTreeMap<NodeId, SnapshotMeta>,
     /// The newest snapshot that the log has named since the start.
     named: Option<EntryId>,
+    /// On a witness: a snapshot that has arrived before its last entry counted as applied.
+    fetched: Option<SnapshotMeta>,
+    /// On a leader: the last entry for which a witness has made it take a snapshot.
+    taken_for: Index,
 }
 
 impl<D: Disk> Snapshots<D> {
@@ -56,6 +61,8 @@ impl<D: Disk> Snapshots<D> {
             transfers: BTreeSet::new(),
             parts: BTreeMap::new(),
             named: None,
+            fetched: None,
+            taken_for: 0,
         }
     }
 
@@ -127,6 +134,45 @@ impl<D: Disk> Snapshots<D> {
             // The owner may have ended; then the event is not needed.
             let _ = sender.send(ReplicaEvent::SnapshotSent { to, end });
         });
+    }
+
+    /// Sends a witness a snapshot that includes the entry `wanted`, or takes one. The witness
+    /// repeats its request.
+    pub(super) fn serve_witness<O: Send + 'static>(
+        &mut self,
+        to: NodeId,
+        wanted: Index,
+        core: &Core,
+        apply: &mut Outbox<ApplyJob<O>>,
+        sender: &Sender<ReplicaEvent<O>>,
+    ) {
+        if self.newest_index() >= wanted {
+            return self.send(to, core.term(), core, apply, sender);
+        }
+        let can_take = self.shared.applied() >= wanted && !self.shared.is_saving.load(Ordering::SeqCst);
+        if can_take && self.taken_for < wanted {
+            self.taken_for = wanted;
+            apply.push(ApplyJob::Snapshot { is_needed: false });
+        }
+    }
+
+    /// On a witness: the entry that its next snapshot must include, until such a one has arrived.
+    pub(super) fn wanted(&self) -> Option<Index> {
+        let arrived = self.fetched.as_ref().map_or(0, |meta| meta.last.index).max(self.newest_index());
+        Some(self.shared.wanted_snapshot.load(Ordering::Relaxed)).filter(|wanted| *wanted > arrived)
+    }
+
+    /// Called when a witness has received a snapshot.
+    pub(super) fn note_fetched(&mut self, meta: &SnapshotMeta) {
+        self.fetched = Some(meta.clone());
+    }
+
+    /// Returns the snapshot that a witness has received, as soon as it can replace a part of the
+    /// log. One that the core has installed is the newest already.
+    pub(super) fn take_fetched(&mut self, core: &Core, applied: Index) -> Option<SnapshotMeta> {
+        let meta = self.fetched.take_if(|meta| meta.last.index <= applied)?;
+        let newest = self.shared.newest_snapshot.lock(|newest| newest.index);
+        (meta.last.index > newest && is_continued(core, &meta)).then_some(meta)
     }
 
     /// Called when a transfer has ended. `part` is the snapshot that a later one may continue.
