@@ -42,10 +42,19 @@ groups:
         expr: |
           kv_raft_is_leader == 1 and on (job, instance)
             (kv_job_failing{job_name=~"executor|log|replication|apply|replies"} == 1 or kv_raft_loading == 1)
+            unless on (job, instance) kv_raft_is_witness == 1
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "The leader {{ $labels.instance }} is stalled or loading, and no other node takes over"
+
+      - alert: KvWitnessLeads
+        expr: kv_raft_is_leader == 1 and on (job, instance) kv_raft_is_witness == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The witness {{ $labels.instance }} leads, and no data node takes over"
+          description: "Requests fail. Start a data node, or wait until it has caught up. `kvctl status` shows its progress."
 
       - alert: KvMemberDown
         expr: kv_raft_peer_up == 0

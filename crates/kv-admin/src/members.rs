@@ -130,7 +130,9 @@ impl MemberChanges {
                         "the configuration file names no other node. Add node {id} to it, so that this node finds its cluster if it loses its disk"
                     );
                 }
-                Change::Add { addresses: vec![entry.rpc.clone(), entry.resp, entry.http], votes: entry.votes }
+                let is_witness = entry.is_witness();
+                let resp = if is_witness { String::new() } else { entry.resp };
+                Change::Add { addresses: vec![entry.rpc, resp, entry.http], votes: entry.votes, is_witness }
             }
             MemberChange::Remove => Change::Remove,
             MemberChange::Promote => Change::Promote,

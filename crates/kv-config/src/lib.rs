@@ -293,16 +293,19 @@ impl Config {
             let origin = origin.unwrap_or_else(|| Origin::Nowhere(file.to_owned()));
             return Err(ConfigError::Value { origin, key: key.to_owned(), problem });
         }
-        let (nodes, advertised, zones) = nodes::assemble(file, &node_keys)?;
+        let nodes::Nodes { nodes, advertised, zones, witnesses } = nodes::assemble(file, &node_keys)?;
 
-        if let Some(zone) =
-            settings.preferred_zone.as_ref().filter(|zone| !zones.values().any(|it| it == *zone))
-        {
+        let can_lead_in = |zone: &String| zones.iter().any(|(id, it)| it == zone && !witnesses.contains(id));
+        if let Some(zone) = settings.preferred_zone.as_ref().filter(|zone| !can_lead_in(zone)) {
             let key = "preferred_zone".to_owned();
-            let problem = format!("no node is in the zone {zone}: give each node a nodeNzone");
+            let problem = match zones.values().any(|it| it == zone) {
+                true => format!("only witnesses are in the zone {zone}, and a witness cannot serve as the leader"),
+                false => format!("no node is in the zone {zone}: give each node a nodeNzone"),
+            };
             return Err(ConfigError::Value { origin: assignments[&key].1.clone(), key, problem });
         }
         settings.zones = zones;
+        settings.witnesses = witnesses;
         let wants_no_limit = settings.max_memory == 0 && assignments.contains_key("max_memory");
         if wants_no_limit && !assignments.contains_key("container_memory_percent") {
             settings.container_memory_percent = 0;

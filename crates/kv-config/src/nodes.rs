@@ -1,7 +1,7 @@
 //! The nodes of a cluster: `node0ip`, `node0port`, `node0resp`, `node0http`, `node0listen`,
-//! `node0zone`, then `node1ip` and so on.
+//! `node0zone`, `node0witness`, then `node1ip` and so on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -49,6 +49,11 @@ pub struct Advertised {
 }
 
 impl Config {
+    /// Whether the file makes node `id` a witness, with `nodeNwitness`.
+    pub fn is_witness(&self, id: u64) -> bool {
+        self.settings.witnesses.contains(&id)
+    }
+
     /// How others reach a node: `host:port` for each listener. Nothing if the file has no such
     /// node.
     pub fn member(&self, id: u64) -> Option<Member> {
@@ -116,7 +121,7 @@ fn split(key: &str) -> Option<(&str, &str)> {
     let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
     let (id, field) = rest.split_at(digits);
     let canonical = !id.is_empty() && (id == "0" || !id.starts_with('0'));
-    (canonical && matches!(field, "ip" | "port" | "resp" | "http" | "listen" | "zone")).then_some((id, field))
+    (canonical && matches!(field, "ip" | "port" | "resp" | "http" | "listen" | "zone" | "witness")).then_some((id, field))
 }
 
 pub(crate) fn is_key(key: &str) -> bool {
@@ -129,7 +134,13 @@ pub(crate) fn is_key_of_original(key: &str) -> bool {
 }
 
 /// What a file says about its nodes.
-type Nodes = (BTreeMap<u64, NodeAddresses>, BTreeMap<u64, Advertised>, BTreeMap<u64, String>);
+#[derive(Default)]
+pub(crate) struct Nodes {
+    pub(crate) nodes: BTreeMap<u64, NodeAddresses>,
+    pub(crate) advertised: BTreeMap<u64, Advertised>,
+    pub(crate) zones: BTreeMap<u64, String>,
+    pub(crate) witnesses: BTreeSet<u64>,
+}
 
 /// Puts the keys of each node together.
 pub(crate) fn assemble(file: &Path, keys: &[(&str, &str, &Origin)]) -> Result<Nodes, ConfigError> {
@@ -147,20 +158,28 @@ pub(crate) fn assemble(file: &Path, keys: &[(&str, &str, &Origin)]) -> Result<No
     if fields.is_empty() {
         return Err(fail("node0ip", &nowhere, "no node is given: at least node0ip and node0port".to_owned()));
     }
-    let mut nodes = BTreeMap::new();
-    let mut advertised = BTreeMap::new();
-    let mut zones = BTreeMap::new();
+    let mut all = Nodes::default();
     let mut taken: BTreeMap<String, String> = BTreeMap::new();
-    for (id, fields) in fields {
-        let (addresses, address) = node(id, &fields, &mut taken)?;
-        nodes.insert(id, addresses);
-        advertised.extend(address.map(|address| (id, address)));
+    for (id, fields) in &fields {
+        let (addresses, address) = node(*id, fields, &mut taken)?;
+        all.nodes.insert(*id, addresses);
+        all.advertised.extend(address.map(|address| (*id, address)));
         if let Some((key, text, origin)) = fields.get("zone") {
             let zone = crate::values::zone(text).map_err(|problem| fail(key, origin, problem))?;
-            zones.extend(zone.map(|zone| (id, zone)));
+            all.zones.extend(zone.map(|zone| (*id, zone)));
+        }
+        if let Some((key, text, origin)) = fields.get("witness")
+            && crate::values::switch(text).map_err(|problem| fail(key, origin, problem))?
+        {
+            all.witnesses.insert(*id);
         }
     }
-    Ok((nodes, advertised, zones))
+    let data_nodes = all.nodes.len() - all.witnesses.len();
+    if let Some((key, _, origin)) = all.witnesses.last().filter(|_| data_nodes < 2).map(|id| fields[id]["witness"]) {
+        let problem = format!("a witness needs at least two data nodes beside it, and the file names {data_nodes}");
+        return Err(fail(key, origin, problem));
+    }
+    Ok(all)
 }
 
 /// The keys of one node, with their values and origins.

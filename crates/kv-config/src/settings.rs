@@ -1,6 +1,6 @@
 //! The one list of keys: name, default, unit, and why one would change it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -55,6 +55,8 @@ macro_rules! settings {
             pub advertised: BTreeMap<u64, Advertised>,
             /// The zones of the nodes that have a `nodeNzone`.
             pub zones: BTreeMap<u64, String>,
+            /// The nodes that have `nodeNwitness=on`.
+            pub witnesses: BTreeSet<u64>,
         }
 
         /// All keys but those of nodes, in the order of the reference.
@@ -70,6 +72,7 @@ macro_rules! settings {
                     $($( $later: $later_parse($later_default).expect("the default of a key fits it"), )*)*
                     advertised: BTreeMap::new(),
                     zones: BTreeMap::new(),
+                    witnesses: BTreeSet::new(),
                 }
             }
         }
@@ -492,7 +495,8 @@ fn conf_file(nodes: usize, has_secret: bool) -> String {
          # nodeNresp: for Redis clients; nodeNhttp: for the dashboard, health checks and metrics. A port on the same address or\n\
          # ip:port. Omit the key to disable the listener.\n\
          # nodeNlisten: an IP address on which node N listens instead, such as 0.0.0.0, if others reach it at nodeNip.\n\
-         # nodeNzone: the data centre or availability zone of node N, such as eu-west-1a. Each node uses the value in its own file.\n",
+         # nodeNzone: the data centre or availability zone of node N, such as eu-west-1a. Each node uses the value in its own file.\n\
+         # nodeNwitness: with on, node N votes and stores the log and a snapshot, but loads no data and opens no Redis port. Each node uses the value in its own file.\n",
     );
     out.push_str(&node_lines(nodes));
     // The Sentinel ports and the replica ports are above the ports of all nodes.

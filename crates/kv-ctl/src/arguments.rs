@@ -369,12 +369,16 @@ pub(crate) enum MemberCommand {
         /// Add it as a learner, which receives the data and never votes
         #[arg(long)]
         learner: bool,
+        /// Add it as a witness, which votes and loads no data. It must run with nodeNwitness=on
+        #[arg(long, conflicts_with_all = ["learner", "resp"])]
+        witness: bool,
     },
     /// Remove a node; a leader transfers its leadership first
     Remove {
         /// The node
         node: u64,
-        /// Also if the cluster loses its quorum, because most of the remaining voters are down
+        /// Also if the cluster loses its quorum, because most of the remaining voters are down, or
+        /// if a witness is left with one data voter
         #[arg(long)]
         force: bool,
     },
@@ -413,7 +417,8 @@ pub(crate) enum MemberCommand {
     Demote {
         /// The node
         node: u64,
-        /// Also if the cluster loses its quorum, because most of the remaining voters are down
+        /// Also if the cluster loses its quorum, because most of the remaining voters are down, or
+        /// if a witness is left with one data voter
         #[arg(long)]
         force: bool,
     },

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kv_client::Clerk;
+use kv_protocol::wire::WITNESS;
 use kv_protocol::wire::proto::{ChangeMemberRequest, MemberChange, MemberEntry};
 use kv_transfer::say;
 
@@ -26,7 +27,8 @@ pub(crate) fn run(session: &Session, action: &MemberCommand) -> Result<u8, CtlEr
     };
     let (change, entry, force) = match action {
         MemberCommand::List => return list(session, end),
-        MemberCommand::Add { node, rpc, resp, http, learner } => {
+        MemberCommand::Add { node, rpc, resp, http, learner, witness } => {
+            let resp = &resp.clone().or_else(|| witness.then(|| WITNESS.to_owned()));
             let is_to_vote = |member: &MemberEntry| member.id == *node && (member.votes || member.joins);
             if *learner && current_members(session).is_some_and(|members| members.iter().any(is_to_vote)) {
                 let message = format!(
@@ -57,6 +59,8 @@ pub(crate) fn run(session: &Session, action: &MemberCommand) -> Result<u8, CtlEr
             if members.iter().any(|member| member.id == *node && member.votes) {
                 say!("kvctl: warning: node {node} is a voter already, so this only removes node {old}");
             }
+            let is_witness = members.iter().any(|member| member.id == *old && member.is_witness());
+            let resp = &resp.clone().or_else(|| is_witness.then(|| WITNESS.to_owned()));
             if !change_member(session, MemberChange::Add, voter(*node, rpc, resp, http), false, end)? {
                 return Ok(FAILED);
             }
@@ -123,7 +127,7 @@ fn transferee(Session { clerk, endpoints, .. }: &Session) -> Result<Option<u64>,
         return Ok(None);
     }
     let mut voters = clerk.run(Clerk::members)?;
-    voters.retain(|member| member.votes && member.id != leader.id);
+    voters.retain(|member| member.votes && !member.is_witness() && member.id != leader.id);
     if voters.is_empty() {
         return Ok(None);
     }
@@ -181,7 +185,7 @@ fn warn_of_typos(MemberEntry { id, rpc, resp, http, votes, .. }: &MemberEntry) {
     let host = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
     let learner = if *votes { "" } else { " --learner" };
     for (flag, address) in [("--resp", resp), ("--http", http)] {
-        if !address.is_empty() && host(address) != host(rpc) && !Endpoint::new(address.clone()).is_listening()
+        if !["", WITNESS].contains(&address.as_str()) && host(address) != host(rpc) && !Endpoint::new(address.clone()).is_listening()
         {
             say!(
                 "kvctl: warning: {flag} {address} names another host than {rpc}, and accepts no connection from \

@@ -168,16 +168,19 @@ impl Output {
 
     pub(crate) fn members(&self, members: &[MemberEntry]) {
         let role = |member: &MemberEntry| match (member.votes, member.joins) {
+            (true, _) if member.is_witness() => "witness",
             (true, _) => "voter",
             (false, true) => "catching up",
             (false, false) => "learner",
         };
+        let resp = |member: &MemberEntry| if member.is_witness() { String::new() } else { member.resp.clone() };
         if self.json {
             let member = |member: &MemberEntry| {
                 json!({
                     "id": member.id,
                     "rpc": member.rpc,
-                    "resp": member.resp,
+                    "resp": resp(member),
+                    "is_witness": member.is_witness(),
                     "http": member.http,
                     "role": role(member),
                     "standing": role(member),
@@ -190,7 +193,7 @@ impl Output {
         let or_none = |address: &String| if address.is_empty() { "-".to_owned() } else { address.clone() };
         let mut rows = vec![["node", "role", "rpc", "resp", "http", "priority"].map(str::to_owned)];
         rows.extend(members.iter().map(|member| {
-            let addresses = [&member.rpc, &member.resp, &member.http].map(or_none);
+            let addresses = [&member.rpc, &resp(member), &member.http].map(or_none);
             let [rpc, resp, http] = addresses;
             let id = member.id.to_string();
             let priority = member.priority.to_string();

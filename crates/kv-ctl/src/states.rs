@@ -2,8 +2,9 @@
 
 use std::io;
 
+use kv_node::peers::full_status::FullStatus;
 use kv_process::background::Job;
-use kv_protocol::command::{Health, NodeStatus};
+use kv_protocol::command::{Health, NodeStatus, Role};
 use kv_protocol::slots::silence;
 use kv_protocol::wire::shards::Listed;
 use kv_transfer::{say, terminal};
@@ -121,15 +122,15 @@ impl Output {
             rows.push([
                 node.id.to_string(),
                 address.to_string(),
-                node.role.as_str().to_owned(),
+                role(node).to_owned(),
                 node.term.to_string(),
                 node.leader_id.map_or("-".to_owned(), |leader| leader.to_string()),
                 node.commit_index.to_string(),
                 node.applied_index.to_string(),
                 node.last_log_index.to_string(),
                 node.snapshot_index.to_string(),
-                node.keys.to_string(),
-                node.state_hash.clone(),
+                of_data_node(node, node.keys.to_string()),
+                of_data_node(node, node.state_hash.clone()),
                 survey.health.zones.get(&node.id).map_or("-", String::as_str).to_owned(),
                 round_trip.map_or("-".to_owned(), |it| format!("{:.1}ms", it as f64 / 1000.0)),
                 member.map_or("-".to_owned(), |member| member.lag.to_string()),
@@ -167,11 +168,12 @@ impl Output {
             figures.iter().filter_map(|figures| Some(figures.status.as_ref().ok()?.commit_index)).max();
         let row = |figures: &Figures| {
             let Ok(status) = &figures.status else { return silent_row(figures.id, &figures.address) };
+            let is_witness = health.witnesses.contains(&status.id) && status.role != Role::Leader;
             let down = if is_up(status, health) { "" } else { " (down)" };
             [
                 status.id.to_string(),
                 figures.address.clone(),
-                format!("{}{down}", status.role.as_str()),
+                format!("{}{down}", if is_witness { "witness" } else { status.role.as_str() }),
                 format!("{:.0}", figures.requests),
                 format!("{:.0}", figures.request_us),
                 format!("{:.0}", figures.applied),
@@ -187,6 +189,19 @@ impl Output {
         let lines = table::lines(&rows, &["address", "applied/s", "keys"], terminal::width());
         lines.iter().try_for_each(|line| self.write(line.as_bytes()))
     }
+}
+
+/// A witness shows its role in Raft only while it leads or starts.
+fn role(node: &FullStatus) -> &'static str {
+    match node.role {
+        Role::Leader | Role::Starting => node.role.as_str(),
+        _ if node.is_witness => "witness",
+        role => role.as_str(),
+    }
+}
+
+fn of_data_node(node: &FullStatus, figure: String) -> String {
+    if node.is_witness { "-".to_owned() } else { figure }
 }
 
 fn notes_on(node: &NodeStatus, health: &Health) -> Vec<String> {

@@ -7,7 +7,7 @@ use std::time::Instant;
 use kv_client::BlockingClerk;
 use kv_node::peers::full_status::FullStatus;
 use kv_node::verdict::{ShardFacts, Vitals};
-use kv_protocol::command::{Health, NodeStatus, Role};
+use kv_protocol::command::{Health, Role};
 use kv_protocol::wire::shards::{Listed, Report};
 
 use crate::causes;
@@ -97,7 +97,7 @@ impl Survey {
         let mut looks = ask(clerk, endpoints);
         // An answer may name members that the first nodes do not know.
         let members = loop {
-            let members = newest(&looks).map(|(_, status)| status.members.clone()).unwrap_or_default();
+            let members = newest(&looks).map(|(_, status)| status.all_members()).unwrap_or_default();
             let unasked = members
                 .iter()
                 .filter(|member| !looks.iter().any(|it| it.id == Some(member.id) || it.address == member.rpc))
@@ -112,7 +112,8 @@ impl Survey {
             return Survey { nodes: looks, members: BTreeSet::new(), health: Health::default() };
         };
         let leader = (status.role == Role::Leader).then(|| Endpoint::new(address.to_owned()));
-        let health = leader.and_then(|leader| leader.health(clerk)).unwrap_or_default();
+        let mut health = leader.and_then(|leader| leader.health(clerk)).unwrap_or_default();
+        health.witnesses = status.witnesses.iter().map(|member| member.id).collect();
         let mut nodes: Vec<Look> =
             members.iter().map(|member| look_at(member.id, &member.rpc, &looks)).collect();
         let process = |look: &Look| {
@@ -197,8 +198,8 @@ fn ask(clerk: &BlockingClerk, endpoints: &[Endpoint]) -> Vec<Look> {
 }
 
 /// Returns the address and the answer of the node that knows the members best: the newest leader.
-fn newest(looks: &[Look]) -> Option<(&str, &NodeStatus)> {
-    let answers = looks.iter().filter_map(|look| Some((&*look.address, &look.status.as_ref().ok()?.node)));
+fn newest(looks: &[Look]) -> Option<(&str, &FullStatus)> {
+    let answers = looks.iter().filter_map(|look| Some((&*look.address, look.status.as_ref().ok()?)));
     answers.max_by_key(|(_, it)| ShardFacts::recency(it))
 }
 

@@ -20,7 +20,7 @@ use kv_node::shards::Port;
 use kv_node::status::RedisReplicas;
 use kv_process::net::stream::Stream;
 use kv_protocol::command::since::TYPES_SINCE;
-use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, ReadMode, Request};
+use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, Member, NodeStatus, Program, ReadMode, Request};
 use kv_protocol::slots::{ReplicaSet, Routes, ShardId, Slots};
 use kv_protocol::wire::proto::{ClientsResponse, RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
@@ -141,6 +141,12 @@ pub trait Status {
 
 /// The calls that need a Raft group.
 pub trait Cluster: Send + Sync {
+    /// Whether this node is a witness.
+    fn is_witness(&self) -> bool;
+
+    /// The members that are witnesses. [`NodeStatus::members`] has the others.
+    fn witnesses(&self) -> Vec<Member>;
+
     fn id(&self) -> NodeId;
 
     /// The ID of the cluster, or 0 until the node has recovered.

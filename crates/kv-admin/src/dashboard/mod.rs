@@ -95,6 +95,7 @@ impl Dashboard {
                     "http": http,
                     "zone": shard.health.zones.get(&node.id),
                     "votes": shard.votes(node.id),
+                    "is_witness": shard.health.witnesses.contains(&node.id),
                     "is_up": shard.is_up(node),
                     "lag": shard.lag(node.id),
                     "round_trip_us": shard.health.get(node.id).map(|member| member.round_trip_us),

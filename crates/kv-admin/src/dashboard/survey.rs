@@ -126,7 +126,7 @@ impl Surveyor {
     }
 
     fn own_shard(&self, id: ShardId) -> (ShardFacts, Vec<Member>) {
-        let members = self.members.members_now();
+        let members = self.members.all_members_now();
         let channel = |id: u64| Some(self.peers.channel_to(&self.members.target(NodeId(id))?));
         let nodes = at_once(&members, |&Member { id, .. }| {
             let answer = if id == self.group.id().0 {
@@ -150,7 +150,7 @@ impl Surveyor {
         let answers = at_once(&listed.nodes, |address| ask(address));
         let statuses = answers.iter().flatten().map(|answer| &answer.status);
         let members = match statuses.max_by_key(|status| ShardFacts::recency(status)) {
-            Some(newest) => newest.members.clone(),
+            Some(newest) => newest.all_members(),
             None if listed.replica_set.members.is_empty() => ReplicaSet::of_peer_ports(&listed.nodes).members,
             None => listed.replica_set.members.clone(),
         };
@@ -180,7 +180,9 @@ impl Surveyor {
     fn health(&self, shard: &ShardFacts, channel: impl Fn(u64) -> Option<Channel>) -> Health {
         let channel = shard.leader().and(shard.newest()).and_then(|node| channel(node.id));
         let ask = |channel| ask_health(self.peers.counted(channel), self.group.call_deadline(TIMEOUT)).ok();
-        channel.and_then(ask).unwrap_or_default()
+        let mut health = channel.and_then(ask).unwrap_or_default();
+        health.witnesses = shard.witnesses();
+        health
     }
 }
 

@@ -124,7 +124,8 @@ impl SpaceWatch {
     fn gather(&self, replica: &Replica<KvMachine>, history: &mut History) -> io::Result<Facts> {
         let path = directory::path(&self.config.settings.data, self.group.id());
         let store = &self.group.store;
-        let snapshot = forecast::snapshot_bytes(&store.summary());
+        let leaders = self.group.config.is_witness.then(|| self.leaders_snapshot_bytes(history));
+        let snapshot = leaders.unwrap_or_else(|| forecast::snapshot_bytes(&store.summary()));
         let (files, obsolete, (free, total)) = offload(|| {
             // Bytes move between files and the free space meanwhile. One of the two sums has them.
             let reclaimable = || {
@@ -147,7 +148,7 @@ impl SpaceWatch {
         // A snapshot in progress keeps its size when keys are removed.
         let (frozen_snapshot, frozen_data) = history.saving.unwrap_or_default();
         let snapshot = snapshot.max(frozen_snapshot);
-        let data = store.view().memory_bytes().max(frozen_data);
+        let data = leaders.unwrap_or_else(|| store.view().memory_bytes()).max(frozen_data);
         history.saving = used.saving.map(|_| (snapshot, data));
         // The next snapshot first removes the part of a transfer that has stopped.
         let abandoned = if history.part.has_stalled(now) { files.part } else { 0 };
@@ -169,6 +170,17 @@ impl SpaceWatch {
                 None => Stage::Idle { blocked: history.blocked_since.map_or(Duration::ZERO, |at| now - at) },
             },
         })
+    }
+
+    /// A witness has no data by which to estimate its next snapshot, so it asks the leader.
+    fn leaders_snapshot_bytes(&self, history: &mut History) -> u64 {
+        let (bytes, ask_at) = &mut history.leaders_snapshot;
+        if time::now() >= *ask_at {
+            let size = self.members.size_at_leader();
+            *bytes = size.map_or(*bytes, |(keys, live_bytes)| forecast::snapshot_bytes_of(keys, live_bytes));
+            *ask_at = time::now() + IDLE_PERIOD;
+        }
+        *bytes
     }
 
     fn carry_out(&self, replica: &Replica<KvMachine>, facts: &Facts, plan: &Plan, history: &mut History) {
@@ -255,6 +267,8 @@ impl SpaceWatch {
 struct History {
     /// While a snapshot is in progress: the most that a snapshot and the data have taken since.
     saving: Option<(u64, u64)>,
+    /// On a witness: the size of a snapshot of the leader, and when to ask for it again.
+    leaders_snapshot: (u64, Instant),
     /// The bytes of the snapshot in progress, and of the one that is being received.
     saved: Progress,
     part: Progress,
@@ -274,6 +288,7 @@ impl History {
     fn new(now: Instant) -> History {
         History {
             saving: None,
+            leaders_snapshot: (0, now),
             saved: Progress { bytes: None, since: now },
             part: Progress { bytes: None, since: now },
             newer: Progress { bytes: None, since: now },

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kv_node::auth::users::Admission;
 use kv_process::metrics::{fibers, process};
-use kv_protocol::command::NodeStatus;
+use kv_protocol::command::{Member, NodeStatus};
 use serde_json::Value;
 
 use super::login::{Guard, challenge};
@@ -41,6 +41,9 @@ const PAGES: &[(&str, Page)] = &[
 /// The pages that need a login if the store has a password. Scripts and probes read the others.
 const GUARDED: &[&str] = &["/", "/overview", "/history"];
 
+/// The pages that need the users or the map of the shards, which a witness does not have.
+const NEED_DATA: &[&str] = &["/", "/overview", "/history", "/verdict", "/shards"];
+
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// What the dashboard loads: path, content type and text.
@@ -58,6 +61,9 @@ impl Pages {
     /// The answer to a request.
     pub(super) fn answer(&self, request: &Request, peer: SocketAddr) -> Response {
         let path = &*request.path;
+        if NEED_DATA.contains(&path) && self.is_witness() {
+            return Response::text(404, "this node is a witness: a data node has this page");
+        }
         if GUARDED.contains(&path) {
             match self.guard.check(&self.node, request.login.as_ref(), peer) {
                 Admission::Refused => return challenge(),
@@ -89,16 +95,24 @@ impl Pages {
         }
     }
 
+    fn is_witness(&self) -> bool {
+        self.node.cluster().is_some_and(Cluster::is_witness)
+    }
+
     fn status(&self) -> Response {
         #[derive(serde::Serialize)]
         struct Page {
             #[serde(flatten)]
             status: NodeStatus,
+            is_witness: bool,
+            witnesses: Vec<Member>,
             warnings: Vec<String>,
             failing_jobs: BTreeMap<&'static str, String>,
         }
         Response::json(&Page {
             status: self.node.status(),
+            is_witness: self.is_witness(),
+            witnesses: self.node.cluster().map(Cluster::witnesses).unwrap_or_default(),
             warnings: self.node.warnings(),
             failing_jobs: self.node.failing_jobs(),
         })

@@ -77,7 +77,7 @@ fn redirect_blocked_clients(server: &ServerState) {
     server.blocked.unblock_each(|id| connections.binary_search_by_key(&id, |it| it.id).is_ok(), End::Moved);
 }
 
-/// Whether the other voters that are up and do not drain are a majority.
+/// Whether the other voters that are up and do not drain are a majority, with a data node.
 fn has_staying_majority(server: &ServerState, cluster: &dyn Cluster) -> bool {
     let status = server.node.brief_status();
     let health = server.node.health();
@@ -86,7 +86,9 @@ fn has_staying_majority(server: &ServerState, cluster: &dyn Cluster) -> bool {
     let deadline = time::now() + PERIOD + server.node.round_trip() * 2;
     let answers = at_once(others, |it| cluster.ask_about_clients(&it.rpc, vec![DRAINS.into()], deadline));
     let staying = answers.iter().filter(|heard| !matches!(heard, Heard::Answer(drains) if drains.count > 0));
-    2 * staying.count() > health.members.iter().filter(|member| member.votes).count()
+    let staying = staying.count();
+    let witnesses = health.witnesses.iter().filter(|id| is_up_voter(**id)).count();
+    staying > 0 && 2 * (staying + witnesses) > health.members.iter().filter(|member| member.votes).count()
 }
 
 /// Closes each connection when it has been silent, until none is left or `limit` has passed.

@@ -9,7 +9,6 @@ use fiber_runtime::sync::{Mutex, Spin};
 use kv_config::{ClusterSecret, Password, Settings, TlsClients};
 use kv_protocol::command::{Error, Program, Refusal};
 use kv_store::acl::{Cache, Directory, record};
-use raft_core::core::Role;
 
 use crate::error::NodeError;
 use crate::forward::dispatcher::Dispatcher;
@@ -130,8 +129,7 @@ impl Auth {
 
     /// The users after all acknowledged changes. A node that does not lead asks the leader.
     pub fn current_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
-        let leads =
-            self.group.replica.get().is_some_and(|it| it.standing().0 == Role::Leader && it.caught_up());
+        let leads = self.group.leads() && self.group.is_caught_up();
         // Older members have no users. A node that is behind may know an old list of members.
         let has_none = !self.group.versions.all_understand(Program::SINCE);
         if self.group.lacks_shared_keys() || (has_none && !self.group.has_caught_up_once()) {

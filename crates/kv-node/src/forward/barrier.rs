@@ -178,7 +178,7 @@ impl ReadBarrier {
             // It has started since the read, and may not have applied as much again.
             return Err(unreachable());
         }
-        while self.group.store.summary().applied_index < status.applied_index {
+        while self.group.applied_index() < status.applied_index {
             if time::now() >= deadline {
                 return Err(Error::refused(Refusal::DeadlineExceeded));
             }

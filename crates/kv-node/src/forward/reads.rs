@@ -147,7 +147,7 @@ impl FollowerReads {
         if self.group.is_stopping() || !self.group.versions.all_understand(FOLLOWER_READS_SINCE) {
             return None;
         }
-        self.group.replica.get()
+        self.group.replica.get().filter(|replica| !replica.is_witness())
     }
 
     /// Leaves time to ask the leader for the values before `deadline`.

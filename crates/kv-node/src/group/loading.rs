@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_protocol::command::{Error, Refusal};
+use raft_core::core::Role;
 use raft_core::replica::{LoadStage, Loading};
 
 use super::Group;
@@ -42,6 +43,9 @@ impl Group {
 
     /// What this node loads, and how far it is, for people.
     pub(crate) fn loading_note(&self) -> Option<String> {
+        if self.config.is_witness && self.replica.get().is_some_and(|it| it.standing().0 == Role::Leader) {
+            return Some("this witness leads until a data node has caught up".to_owned());
+        }
         let Loading { stage, done, total, .. } = self.loading.get()?;
         let percent = done.saturating_mul(100).checked_div(total).unwrap_or(0);
         let share = format!("{percent} % of {} MiB", total.div_ceil(1 << 20));

@@ -140,6 +140,8 @@ pub struct Config {
     /// How long a command or a transaction without scripts may hold the executor.
     pub write_time: Duration,
     pub declared: Declared,
+    /// Whether the store stays empty, and the group serves no request.
+    pub is_witness: bool,
 }
 
 /// See the module's documentation.
@@ -312,7 +314,15 @@ impl Group {
         self.has_caught_up_once() || self.store.routes().is_some()
     }
 
-    /// Whether this node leads.
+    /// The last entry that the store shows, or that a witness has passed.
+    pub fn applied_index(&self) -> u64 {
+        match self.replica.get() {
+            Some(replica) if self.config.is_witness => replica.applied_index(),
+            _ => self.store.summary().applied_index,
+        }
+    }
+
+    /// Whether this node leads, and is no witness.
     #[inline]
     pub fn leads(&self) -> bool {
         self.leading_term().is_ok()
@@ -325,6 +335,7 @@ impl Group {
 
     fn leading_term(&self) -> Result<Term, Error> {
         match self.replica.get().ok_or(Error::refused(Refusal::Starting))?.standing() {
+            (Role::Leader, ..) if self.config.is_witness => Err(Error::refused(Refusal::NoLeader)),
             (Role::Leader, term, _) => Ok(term),
             (_, _, leader) => Err(Error::NotExecuted { reason: Refusal::NotLeader, leader }),
         }

@@ -86,6 +86,7 @@ impl Network {
         let origin = Origin::new(Membership::new(1, (0..3).map(member)));
         let election_timeout = Duration::from_millis(300);
         let group = Config {
+            is_witness: false,
             id,
             application,
             bounds: Bounds::WIDEST,

@@ -11,12 +11,13 @@ use fiber_runtime::time;
 use kv_process::net::attempts::Attempts;
 use kv_protocol::command::FIRST_APPLICATION_VERSION;
 use kv_protocol::command::health::spare_voters;
-use kv_protocol::command::since::{DIRECTORIES_SINCE, lowest_version};
+use kv_protocol::command::since::{DIRECTORIES_SINCE, WITNESSES_SINCE, lowest_version};
 use raft_core::core::{ChangeRefused, Member, Membership, NodeId, Standing};
 use raft_core::replica::{ChangeError, Replica, StateMachine};
 
 use super::facts::{NodeInfo, is_majority, is_recorded, numbers, recorded_address};
 use super::roster::Roster;
+use super::witnesses;
 
 /// Pause between two attempts to reach a node.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -33,6 +34,7 @@ pub enum Change {
     Add {
         addresses: Vec<String>,
         votes: bool,
+        is_witness: bool,
     },
     Remove,
     Promote,
@@ -63,15 +65,23 @@ pub fn change<S: StateMachine>(
     let replica =
         roster.replica.get().ok_or_else(|| ChangeFailure::Again("the node is starting".to_owned()))?;
     let members = replica.members();
+    check_witness(&members, id, &change).map_err(ChangeFailure::Refused)?;
     let newcomer = match (&change, members.get(id)) {
         (Change::Add { addresses, .. }, Some(known))
             if recorded_address(known).or(roster.conf.address(id)) == addresses.first() =>
         {
             None
         }
-        (Change::Add { addresses, .. }, known) => {
+        (Change::Add { addresses, is_witness, .. }, known) => {
             let node = meet(ask, &roster.conf.name, replica, id, &addresses[0], deadline)?;
-            if known.is_none() {
+            if known.is_none() && node.is_witness != *is_witness {
+                return Err(ChangeFailure::Refused(match node.is_witness {
+                    true => format!("node {id} runs as a witness. Add it with --witness"),
+                    false => format!("node {id} runs as a data node. Start it with node{id}witness=on"),
+                }));
+            }
+            // A witness never reads the archive.
+            if known.is_none() && !is_witness {
                 admit(&addresses[0]).map_err(ChangeFailure::Refused)?;
             }
             Some(node)
@@ -89,6 +99,13 @@ pub fn change<S: StateMachine>(
     let known: Vec<(NodeId, Vec<String>)> = members.members().iter().map(addresses_of).collect();
     let is_addition = matches!(change, Change::Add { .. });
     let edit = move |members: &mut Membership| edit(members, id, &change, newcomer.as_ref(), &known);
+    if !members.is_joint() {
+        let mut target = Membership::clone(&members);
+        edit(&mut target);
+        if let Some(reason) = witnesses::objection_to_change(&members, &target, is_forced) {
+            return Err(ChangeFailure::Refused(reason));
+        }
+    }
     if !is_forced {
         check_zones(&members, &edit)?;
         check_majority(roster, replica, ask, &edit, deadline)?;
@@ -108,6 +125,22 @@ pub fn change<S: StateMachine>(
     }
 }
 
+/// Refuses what a witness cannot be given.
+fn check_witness(members: &Membership, id: NodeId, change: &Change) -> Result<(), String> {
+    match (change, members.get(id).map(|member| member.witness)) {
+        (Change::Prioritize(priority), Some(true)) if *priority != 0 => {
+            Err(format!("node {id} is a witness, and cannot serve as the leader"))
+        }
+        (Change::Add { is_witness: true, .. }, Some(false)) => {
+            Err(format!("node {id} is a data node. To make it a witness, restart it with node{id}witness=on"))
+        }
+        (Change::Add { is_witness: true, .. }, None) if lowest_version(members) < WITNESSES_SINCE => {
+            Err("a witness needs 0.6.0 or later on all members. Upgrade them first".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
 fn edit(
     members: &mut Membership,
     id: NodeId,
@@ -120,6 +153,7 @@ fn edit(
     let newcomer = newcomer.filter(|node| !is_too_old(node, members)).map(|node| {
         let mut member = Member::new(id);
         member.incarnation = node.incarnation;
+        member.witness = node.is_witness;
         member.application = node.application.max(FIRST_APPLICATION_VERSION);
         if lowest_version(members) >= DIRECTORIES_SINCE {
             member.zone.clone_from(&node.zone.name);
@@ -129,7 +163,7 @@ fn edit(
     let Some(mut member) = members.get(id).cloned().or(newcomer) else { return };
     match change {
         Change::Remove => return members.remove(id),
-        Change::Add { addresses, votes } => {
+        Change::Add { addresses, votes, .. } => {
             for (other, addresses) in known {
                 if let Some(mut other) =
                     members.get(*other).filter(|other| other.addresses.is_empty()).cloned()
@@ -206,7 +240,7 @@ fn check_zones(members: &Membership, edit: &dyn Fn(&mut Membership)) -> Result<(
     // Learners that are to vote count as they will.
     let survives = |members: &Membership, zone: &str| {
         let voters = members.members().iter().filter(|member| member.votes() || member.promote);
-        spare_voters(voters.map(|member| member.zone != zone)).is_some()
+        spare_voters(voters.map(|member| (member.zone != zone, member.witness))).is_some()
     };
     let mut target = members.clone();
     edit(&mut target);
@@ -331,7 +365,7 @@ mod tests {
         let mut members = Membership::of_voters(&[id]);
         let mut add = |given, node: Option<&NodeInfo>| {
             let known = [(id, list(["a:1", "a:2", "a:3"]))];
-            edit(&mut members, id, &Change::Add { addresses: list(given), votes: true }, node, &known);
+            edit(&mut members, id, &Change::Add { addresses: list(given), votes: true, is_witness: false }, node, &known);
             members.get(id).unwrap().addresses.clone()
         };
         assert_eq!(add(["a:1", "", ""], None), ["a:1", "a:2", "a:3"]);

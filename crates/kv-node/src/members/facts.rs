@@ -24,6 +24,8 @@ pub struct Conf {
     /// The version of the application that this program understands.
     pub application: u16,
     pub zone: Zone,
+    /// `nodeNwitness` of this node.
+    pub is_witness: bool,
     /// `--join`: without data, the node never founds a cluster.
     pub joins: bool,
     /// [`VOTE_FLAG`](super::VOTE_FLAG).
@@ -48,6 +50,8 @@ pub struct NodeInfo {
     /// The nodes of its conf file. Empty before version 0.3.
     pub(crate) configured: Vec<NodeId>,
     pub(crate) zone: Zone,
+    /// Whether it runs as a witness.
+    pub(crate) is_witness: bool,
     pub holds: Holds,
 }
 

@@ -24,6 +24,7 @@
 //! | [`upkeep`] | the part of the rules by which a leader keeps the list true |
 //! | [`refusals`] | the part that says which directories must not be used |
 //! | [`claims`] | the part by which the claims of stand-ins spread and end |
+//! | [`witnesses`] | the part that says who may be a witness, and records it |
 //! | [`gate`] | which Raft messages reach the replica |
 //! | [`notes`] | the small files beside the log |
 //! | [`start`] | one start of a directory, as the notes record it |
@@ -58,6 +59,7 @@ mod start;
 mod step;
 pub mod undo;
 mod upkeep;
+mod witnesses;
 
 #[cfg(test)]
 mod sim;

@@ -98,6 +98,7 @@ impl<S: StateMachine> Roster<S> {
             is_forced: self.conf.is_forced && self.conf.occasion.is_none(),
             configured: nodes.keys().copied().collect(),
             zone: self.conf.zone.clone(),
+            is_witness: self.conf.is_witness,
             holds: match replica {
                 Some(replica) => Holds::Data(Box::new(self.data(replica))),
                 None if self.state.lock(|state| state.is_damaged) => Holds::Damage,

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kv_protocol::command::since::WITNESSES_SINCE;
 use raft_core::core::{EntryId, FORCED_TERM_GAP, Member, Membership, NodeId, PROTOCOL, Standing, Term};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -19,6 +20,7 @@ use super::occasion::Occasion;
 use super::refusals::{START_EMPTY, is_rival, refusal, rivalry};
 use super::step::{Loss, PEER_TIMEOUT, Service, Step};
 use super::upkeep::{Upkeep, upkeep};
+use super::witnesses;
 
 /// The flag that lets a node without data vote at once.
 pub const VOTE_FLAG: &str = "--vote-without-data";
@@ -33,6 +35,11 @@ const UNKNOWN_TERMS: Term = 1 << 16;
 
 /// Decides the next step of a node.
 pub(super) fn decide(facts: Facts<'_>) -> Step {
+    let peers = facts.peers_of(facts.own.data().map_or(0, |data| data.cluster));
+    let known = peers.iter().filter(|peer| peer.answer.is_expected).map(|peer| peer.data).chain(facts.own.data());
+    if let Some(reason) = witnesses::objection(facts, newest(known).map(|data| &data.members)) {
+        return Step::Refuse { reason, is_final: false };
+    }
     match &facts.own.holds {
         Holds::Nothing => without_data(facts),
         Holds::Damage => with_damage(facts),
@@ -166,12 +173,18 @@ fn found(facts: Facts<'_>) -> Step {
 
 /// The members of a new cluster, and its number.
 fn founders(facts: Facts<'_>, empty: &[&NodeInfo]) -> Membership {
+    // The leader records a witness later if an older founder could not read the list.
+    let all = || empty.iter().chain([&facts.own]);
+    let marks_witnesses = all().all(|node| node.application >= WITNESSES_SINCE)
+        && all().filter(|node| !node.is_witness).count() >= witnesses::MIN_DATA_VOTERS
+        && all().count() == facts.conf.nodes.len();
     let founder = |id: &NodeId| {
         let mut member = Member::new(*id).with(Standing::Voter);
-        if let Some(node) = empty.iter().chain([&facts.own]).find(|node| node.id == *id) {
+        if let Some(node) = all().find(|node| node.id == *id) {
             member.incarnation = node.incarnation;
             member.protocol = PROTOCOL;
             member.application = node.application;
+            member.witness = node.is_witness && marks_witnesses;
         }
         member
     };

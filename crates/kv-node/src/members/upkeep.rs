@@ -12,6 +12,7 @@ use kv_protocol::command::since::{DIRECTORIES_SINCE, lowest_version};
 use raft_core::core::{FORCED_TERM_GAP, Member, Membership, NodeId, Standing};
 
 use super::facts::{Data, Facts, NodeInfo, Peer, is_majority, is_recorded, recorded_address};
+use super::witnesses;
 
 /// The delay after a start before an upgraded cluster records facts about itself. Until then, nodes
 /// that are compared have equal logs.
@@ -45,6 +46,7 @@ pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkee
         addresses(facts, data, peers),
         directories(facts, data, peers),
         upgrade(facts, data, peers),
+        witnesses::upkeep(facts, data, peers),
         zones(facts, data, peers),
     ];
     let rank = |step: &Upkeep| match step {
@@ -98,7 +100,7 @@ fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
         if member.id != own.id {
             return Upkeep::Record(next, format!("node {} has another data directory", member.id));
         }
-        if let Some(transferee) = next.members().iter().find(|member| member.votes() && is_listed(member)) {
+        if let Some(transferee) = next.members().iter().find(|member| member.is_data_voter() && is_listed(member)) {
             return Upkeep::TransferLeadership(transferee.id);
         }
     }
@@ -118,7 +120,7 @@ fn addresses(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
                     .iter()
                     .any(|(id, address)| *id == own.id && own.addresses.first() == Some(address))
             };
-            // The only member has no witness, but clients and other shards use its address.
+            // No peer confirms the address of the only member, but clients and other shards use it.
             (own, data.members.members().len() == 1 || peers.iter().any(reaches))
         } else {
             let peer = process(data, peers, member.id).filter(|peer| data.counts(peer.node))?;
@@ -200,7 +202,7 @@ fn zones(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
         let node =
             if member.id == own.id { Some(own) } else { process(data, peers, member.id).map(|it| it.node) };
         let Some(zone) = node.filter(|node| data.counts(node)).map(|node| &node.zone) else { continue };
-        member.priority = match (member.priority, zone.is_preferred) {
+        member.priority = match (member.priority, zone.is_preferred && !member.witness) {
             (0, true) => PREFERRED,
             (PREFERRED, false) if !member.zone.is_empty() => 0,
             (priority, _) => priority,

@@ -3,7 +3,8 @@
 
 use std::ops::Deref;
 
-use kv_protocol::command::NodeStatus;
+use kv_process::sorting::SharedSort as _;
+use kv_protocol::command::{Member, NodeStatus};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -16,6 +17,21 @@ pub struct FullStatus {
     /// The bytes a second by which its log may grow, if its disk sets a limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_log_rate: Option<u64>,
+    /// Whether this node runs as a witness.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_witness: bool,
+    /// The members that are witnesses. [`NodeStatus::members`] has the others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub witnesses: Vec<Member>,
+}
+
+impl FullStatus {
+    /// The data nodes and the witnesses, in ascending order.
+    pub fn all_members(&self) -> Vec<Member> {
+        let mut all = [&self.members[..], &self.witnesses].concat();
+        all.shared_sort_by_key(|member| member.id);
+        all
+    }
 }
 
 /// The continuous archive of a shard, as one of its members knows it.

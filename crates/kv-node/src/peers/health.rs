@@ -211,6 +211,7 @@ impl FailureDetector {
         health.is_cut_off = is_cut_off;
         health.members = members;
         health.zones = zones.collect();
+        health.witnesses = listed.members().iter().filter(|it| it.witness).map(|it| it.id.0).collect();
         health
     }
 

@@ -6,6 +6,7 @@ use std::time::Instant;
 use fiber_rpc::{CallError, Channel, Code};
 use kv_config::Config;
 use kv_protocol::command::{NodeStatus, Role};
+use kv_protocol::wire::WITNESS;
 use kv_protocol::wire::proto::{
     self, Acquaintance, AncestorsRequest, IntroduceRequest, IntroduceResponse, KvClient, KvLineageClient,
     KvMeetingClient, KvPeerClient, LogState, MeetRequest, Place, StatusRequest,
@@ -28,9 +29,14 @@ pub fn encode(node: &NodeInfo) -> Acquaintance {
     let log = node.data().map(|data| encode_data(node.id, data, &mut message));
     let configured = node.configured.iter().map(|id| id.0).collect();
     let Zone { name: zone, is_preferred } = node.zone.clone();
+    let mut addresses = node.addresses.clone();
+    if node.is_witness {
+        addresses.resize(addresses.len().max(2), String::new());
+        WITNESS.clone_into(&mut addresses[1]);
+    }
     Acquaintance {
         node: Some(message),
-        addresses: node.addresses.clone(),
+        addresses,
         configured,
         log,
         zone,
@@ -69,12 +75,14 @@ fn encode_data(id: NodeId, data: &Data, message: &mut IntroduceResponse) -> LogS
 
 /// Decodes a message. The error is text for operators.
 pub fn decode(
-    Acquaintance { node, addresses, configured, log, zone, is_preferred }: Acquaintance,
+    Acquaintance { node, mut addresses, configured, log, zone, is_preferred }: Acquaintance,
 ) -> Result<NodeInfo, String> {
     let message = node.ok_or("it does not introduce itself")?;
     let holds =
         if message.has_data { Holds::Data(Box::new(data(&message, log.as_ref())?)) } else { Holds::Nothing };
+    let is_witness = addresses.get_mut(1).filter(|resp| *resp == WITNESS).map(String::clear).is_some();
     Ok(NodeInfo {
+        is_witness,
         id: NodeId(message.id),
         name: message.cluster,
         addresses: if addresses.is_empty() { vec![message.address] } else { addresses },

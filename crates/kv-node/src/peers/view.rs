@@ -13,6 +13,7 @@ use fiber_runtime::sync::Spin;
 use kv_config::Config;
 use kv_process::runtime::spawn_for;
 use kv_protocol::command::Member;
+use kv_protocol::wire::WITNESS;
 use kv_protocol::wire::proto::MemberEntry;
 use kv_store::machine::KvMachine;
 use raft_core::core::{Member as RaftMember, NodeId};
@@ -88,15 +89,45 @@ impl MemberView {
         addresses.any(|peer| peer.ip() == address || peer.ip().is_loopback() && address.is_loopback())
     }
 
-    /// Returns the members with their known addresses. A node that is no member yet returns the
-    /// nodes of the conf file.
+    /// Returns the data nodes with their known addresses: the members that clients may know of.
     pub fn members_now(&self) -> Vec<Member> {
+        self.members_if(|is_witness| !is_witness)
+    }
+
+    pub fn witnesses_now(&self) -> Vec<Member> {
+        self.members_if(|is_witness| is_witness)
+    }
+
+    /// Returns the data nodes and the witnesses.
+    pub fn all_members_now(&self) -> Vec<Member> {
+        self.members_if(|_| true)
+    }
+
+    /// A node that is no member yet returns the nodes of the configuration file.
+    fn members_if(&self, is_wanted: fn(bool) -> bool) -> Vec<Member> {
+        let shown = |(member, is_witness): (Member, bool)| {
+            let resp = if is_witness { String::new() } else { member.resp };
+            is_wanted(is_witness).then_some(Member { resp, ..member })
+        };
         let entries = self.member_entries();
         if entries.is_empty() {
-            return self.config.nodes.keys().filter_map(|id| self.config.member(*id)).collect();
+            let configured = self.configured.values().map(|it| (it.clone(), self.config.is_witness(it.id)));
+            return configured.filter_map(shown).collect();
         }
-        let member = |MemberEntry { id, rpc, resp, http, .. }| Member { id, rpc, resp, http };
-        entries.into_iter().map(member).collect()
+        let member = |entry: MemberEntry| {
+            let is_witness = entry.is_witness();
+            (Member { id: entry.id, rpc: entry.rpc, resp: entry.resp, http: entry.http }, is_witness)
+        };
+        entries.into_iter().map(member).filter_map(shown).collect()
+    }
+
+    /// As [`Self::leader_now`], but a witness counts as no leader, because it serves no request.
+    pub fn serving_leader(&self, known: Option<NodeId>) -> Option<NodeId> {
+        let is_witness = |id: &NodeId| match self.report_from_outside() {
+            Some(report) => report.get(*id).is_some_and(MemberEntry::is_witness),
+            None => self.group.replica.get().is_some_and(|it| it.members().get(*id).is_some_and(|it| it.witness)),
+        };
+        self.leader_now(known).filter(|id| !is_witness(id))
     }
 
     /// The members, for operators.
@@ -117,6 +148,7 @@ impl MemberView {
             (true, Some(configured)) => configured.clone(),
             _ => Member { id, rpc: address(0), resp: address(1), http: address(2) },
         };
+        let resp = if member.witness { WITNESS.to_owned() } else { resp };
         let votes = member.votes();
         let joins = member.promote;
         let priority = member.priority.into();
@@ -160,8 +192,9 @@ impl MemberView {
         self.address(self.known_leader()?)
     }
 
+    /// The [serving leader](Self::serving_leader).
     #[inline]
     pub fn known_leader(&self) -> Option<NodeId> {
-        self.leader_now(self.group.replica.get()?.standing().2)
+        self.serving_leader(self.group.replica.get()?.standing().2)
     }
 }

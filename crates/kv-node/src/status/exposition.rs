@@ -35,6 +35,7 @@ impl StatusReporter {
         text.counter("kv_reads_total", "Requests of Redis clients in the ACL category @read.", reads);
         let is_leader = u64::from(status.role == Role::Leader);
         text.gauge("kv_raft_is_leader", "1 if this node leads.", is_leader);
+        text.gauge("kv_raft_is_witness", "1 if this node is a witness.", u8::from(self.group.config.is_witness));
         let has_leader = u64::from(status.leader_id.is_some());
         text.gauge("kv_raft_has_leader", "1 if this node knows a leader.", has_leader);
         text.gauge(

@@ -90,6 +90,10 @@ impl StatusReporter {
             backup: self.backup_status(),
             ..NodeStatus::default()
         };
+        if self.group.config.is_witness {
+            status.applied_index = self.group.applied_index();
+            status.state_hash.clear();
+        }
         status.note = self.roster.note();
         if let Some(replica) = self.group.replica.get() {
             if status.note.is_empty() && replica.identity().forgotten_term > 0 && self.roster.is_replacing() {
@@ -150,7 +154,7 @@ impl StatusReporter {
             learners: members.iter().filter(|member| !member.votes).map(|member| member.id).collect(),
             failing_jobs: failures.iter().map(|it| (it.job.name().to_owned(), it.to_string())).collect(),
             is_sharded: self.group.store.routes().is_some(),
-            is_loading: self.group.loading.is_loading(),
+            is_loading: self.group.loading_note().is_some(),
             way_back: self.way_back(),
             state_note: self.check_result.note(),
             drift: self.drift.drift(),
@@ -233,6 +237,8 @@ impl StatusReporter {
             node: self.status_now(),
             archive: self.archive_status(),
             max_log_rate: self.space.asked_rate(),
+            is_witness: self.group.config.is_witness,
+            witnesses: self.members.witnesses_now(),
         }
     }
 
@@ -243,7 +249,7 @@ impl StatusReporter {
 
     /// The backups in the directory of this node. `None` if it writes none.
     fn backup_status(&self) -> Option<BackupStatus> {
-        if self.config.settings.backup_dir.is_none() || self.is_later_shard() {
+        if self.config.settings.backup_dir.is_none() || self.is_later_shard() || self.group.config.is_witness {
             return None;
         }
         Some(self.reported.backup.lock(|status| status.clone()))
@@ -254,7 +260,7 @@ impl StatusReporter {
     }
 
     pub fn archive_status(&self) -> Option<ArchiveStatus> {
-        self.config.settings.archive.as_ref()?;
+        self.config.settings.archive.as_ref().filter(|_| !self.group.config.is_witness)?;
         let (mut status, complete_ms, able_until) = self.reported.archive.lock(|archive| archive.clone());
         status.is_able = able_until.is_some_and(|until| time::now() < until);
         if status.is_writer && able_until.is_some() && !status.is_able && status.problem.is_empty() {

@@ -185,7 +185,12 @@ impl Forecast {
 
 /// Returns the size of a snapshot of this state, or a little more.
 pub fn snapshot_bytes(summary: &Summary) -> u64 {
-    summary.live_bytes + KEY_BYTES * summary.keys
+    snapshot_bytes_of(summary.keys, summary.live_bytes)
+}
+
+/// As [`snapshot_bytes`], from the figures in the status of a node.
+pub fn snapshot_bytes_of(keys: u64, live_bytes: u64) -> u64 {
+    live_bytes + KEY_BYTES * keys
 }
 
 /// Returns the room that a node keeps for making room: a snapshot and a reserve.

@@ -73,7 +73,7 @@ impl Topology {
             leader_id: if self.check_result.differs() {
                 None
             } else {
-                self.members.leader_now(leader).map(|id| id.0)
+                self.members.serving_leader(leader).map(|id| id.0)
             },
             term,
             members: self.members.members_now(),

@@ -1,6 +1,6 @@
 //! `Facts`: what the members of all shards have answered at about one moment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use kv_process::background::Job;
@@ -156,6 +156,18 @@ impl ShardFacts {
     /// The node that knows the shard best: the newest leader, if that answers.
     pub fn newest(&self) -> Option<&NodeFacts> {
         self.answering().max_by_key(|(_, status)| ShardFacts::recency(status)).map(|(node, _)| node)
+    }
+
+    /// The node that knows the keys best.
+    pub(crate) fn newest_data_node(&self) -> Option<&NodeFacts> {
+        let data_nodes = self.answering().filter(|(_, status)| !status.is_witness);
+        data_nodes.max_by_key(|(_, status)| ShardFacts::recency(status)).map(|(node, _)| node)
+    }
+
+    /// The witnesses, as the node that knows the shard best lists them.
+    pub fn witnesses(&self) -> BTreeSet<u64> {
+        let newest = self.newest().and_then(|node| node.status.as_ref());
+        newest.iter().flat_map(|status| &status.witnesses).map(|member| member.id).collect()
     }
 
     /// Orders the answers of the members of a shard by how much they know.

@@ -22,6 +22,7 @@ mod nodes;
 mod tests;
 
 use kv_process::sorting::SharedSort as _;
+use kv_protocol::command::health::spare_voters;
 use kv_protocol::slots::{Breach, BreachKind, ShardId};
 use serde::Serialize;
 
@@ -76,6 +77,8 @@ pub struct ShardVerdict {
     pub(crate) leader: Option<u64>,
     pub(crate) voters: usize,
     pub(crate) reachable_voters: usize,
+    /// The members that cannot serve.
+    pub(crate) witnesses: Vec<u64>,
     pub spare_voters: Option<usize>,
     /// The zones that must not fail.
     pub(crate) critical_zones: Vec<String>,
@@ -209,7 +212,10 @@ fn judge_shard(examination: &mut Examination<'_>, breaches: &[Breach]) -> ShardV
     let leader = shard.leader();
     let voters = || shard.nodes.iter().filter(|node| shard.votes(node.id));
     let all = voters().count();
-    let reachable = voters().filter(|node| node.status.is_some() && shard.is_up(node)).count();
+    let is_reachable = |node: &NodeFacts| node.status.is_some() && shard.is_up(node);
+    let reachable = voters().filter(|node| is_reachable(node)).count();
+    let witnesses = shard.witnesses();
+    let spare = spare_voters(voters().map(|node| (is_reachable(node), witnesses.contains(&node.id))));
     let majority = all / 2 + 1;
     let is_starting = shard.answering().count() > 0 && shard.answering().all(|(node, _)| node.is_starting());
     let lacks_voters = leader.is_none() && reachable < majority;
@@ -244,7 +250,7 @@ fn judge_shard(examination: &mut Examination<'_>, breaches: &[Breach]) -> ShardV
     } else {
         State::Degraded
     };
-    let newest = shard.newest().filter(|node| !node.is_starting());
+    let newest = shard.newest_data_node().filter(|node| !node.is_starting());
     let status = newest.and_then(|node| node.status.as_ref());
     let vitals = newest.and_then(|node| node.vitals.as_ref());
     ShardVerdict {
@@ -254,7 +260,8 @@ fn judge_shard(examination: &mut Examination<'_>, breaches: &[Breach]) -> ShardV
         leader,
         voters: all,
         reachable_voters: reachable,
-        spare_voters: leader.map(|_| reachable.saturating_sub(majority)),
+        witnesses: witnesses.into_iter().collect(),
+        spare_voters: leader.map(|_| spare.unwrap_or(0)),
         critical_zones: shard.health.spare_zones().1.into_iter().cloned().collect(),
         keys: status.map(|status| status.keys),
         live_bytes: status.map(|status| status.live_bytes),

@@ -5,6 +5,7 @@ use kv_process::background::Job;
 use kv_protocol::command::NodeStatus;
 
 use super::{CertificateFacts, Examination, Facts, Kind, NodeFacts, Problem, Vitals};
+use crate::peers::full_status::FullStatus;
 
 /// From this percentage on, memory is nearly full.
 const NEARLY_FULL: u64 = 90;
@@ -53,7 +54,8 @@ fn presence(examination: &mut Examination<'_>, node: &NodeFacts) {
         (false, true) => "runs, but does not keep up with the leader",
         (false, false) => "is down",
     };
-    examination.warn(Kind::NodeDown, Some(node.id), &format!("node {} {state}", node.id));
+    let kind = if examination.shard.witnesses().contains(&node.id) { ", a witness," } else { "" };
+    examination.warn(Kind::NodeDown, Some(node.id), &format!("node {}{kind} {state}", node.id));
 }
 
 /// Splits the note of a node into its failing jobs and the rest.
@@ -89,11 +91,13 @@ fn note(examination: &mut Examination<'_>, status: &NodeStatus, vitals: Option<&
     }
 }
 
-fn disk(examination: &mut Examination<'_>, status: &NodeStatus, vitals: Option<&Vitals>) {
+fn disk(examination: &mut Examination<'_>, status: &FullStatus, vitals: Option<&Vitals>) {
     let id = status.id;
+    let data_node = examination.shard.newest_data_node().and_then(|node| node.status.as_ref());
+    let live_bytes = data_node.filter(|_| status.is_witness).unwrap_or(status).live_bytes;
     // A node refuses writes when a snapshot of its data no longer fits. This is the stage before.
     let is_low = |it: &&Vitals| {
-        it.disk_total > 0 && it.disk_free < 2 * status.live_bytes + (it.disk_total / 10).min(1 << 30)
+        it.disk_total > 0 && it.disk_free < 2 * live_bytes + (it.disk_total / 10).min(1 << 30)
     };
     if status.disk_full {
         let leads = examination.shard.leader() == Some(id);
@@ -217,9 +221,10 @@ fn backup(examination: &mut Examination<'_>) {
 fn archive(examination: &mut Examination<'_>) {
     let shard = examination.shard;
     let is_archived = examination.is_archived;
-    let lacking = shard.answering().filter(|(_, status)| is_archived && status.archive.is_none());
+    let data_nodes = || shard.answering().filter(|(_, status)| !status.is_witness);
+    let lacking = data_nodes().filter(|(_, status)| is_archived && status.archive.is_none());
     match Vec::from_iter(lacking.map(|(node, _)| node.id)) {
-        all if all.len() == shard.answering().count() => {
+        all if !all.is_empty() && all.len() == data_nodes().count() => {
             examination.warn(
                 Kind::Archive,
                 None,

@@ -13,6 +13,8 @@ pub struct Health {
     pub members: Vec<MemberHealth>,
     /// The zones of those that have one, by their ids.
     pub zones: BTreeMap<u64, String>,
+    /// The members that are witnesses. They vote, but cannot serve.
+    pub witnesses: BTreeSet<u64>,
 }
 
 /// One member in a [`Health`].
@@ -33,11 +35,17 @@ pub struct MemberHealth {
     pub round_trip_us: u64,
 }
 
-/// Takes for each voter whether it is there. Returns how many of those a majority can do without;
-/// `None` if they are no majority.
-pub fn spare_voters(voters: impl Iterator<Item = bool>) -> Option<usize> {
-    let (all, there) = voters.fold((0, 0_usize), |(all, there), it| (all + 1, there + usize::from(it)));
-    there.checked_sub(all / 2 + 1)
+/// Takes for each voter whether it is there, and whether it is a witness. Returns how many of those
+/// that are there may fail, whichever they are, so that a majority and a data voter remain. `None`
+/// if these are not there now.
+pub fn spare_voters(voters: impl Iterator<Item = (bool, bool)>) -> Option<usize> {
+    let (mut all, mut there, mut with_data) = (0, 0_usize, 0_usize);
+    for (is_there, is_witness) in voters {
+        all += 1;
+        there += usize::from(is_there);
+        with_data += usize::from(is_there && !is_witness);
+    }
+    Some(there.checked_sub(all / 2 + 1)?.min(with_data.checked_sub(1)?))
 }
 
 impl MemberHealth {
@@ -59,7 +67,7 @@ impl Health {
         self.get(id).is_some_and(|member| !member.is_up)
     }
 
-    /// How many more voters may fail; `None` if no majority is up.
+    /// How many more voters may fail; `None` if no majority is up, or only witnesses are.
     pub fn spare_voters(&self) -> Option<usize> {
         self.spare_without(None)
     }
@@ -71,7 +79,8 @@ impl Health {
 
     fn spare_without(&self, zone: Option<&String>) -> Option<usize> {
         let is_there = |it: &MemberHealth| it.is_up && (zone.is_none() || self.zones.get(&it.id) != zone);
-        spare_voters(self.members.iter().filter(|member| member.votes).map(is_there))
+        let voters = self.members.iter().filter(|member| member.votes);
+        spare_voters(voters.map(|it| (is_there(it), self.witnesses.contains(&it.id))))
     }
 
     /// Returns the members that are up, without node `id`.

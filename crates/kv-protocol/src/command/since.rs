@@ -14,8 +14,8 @@
 
 use super::{Read, Request, Write};
 
-/// The version of this program. 9 is that of 0.5.0: raise it for a request of a later release.
-pub const APPLICATION_VERSION: u16 = 9;
+/// The version of this program. 10 is that of 0.6.0: raise it for a request of a later release.
+pub const APPLICATION_VERSION: u16 = 10;
 
 /// The version of programs that do not report theirs.
 pub const FIRST_APPLICATION_VERSION: u16 = 1;
@@ -86,6 +86,9 @@ pub const WAY_BACK_SINCE: u16 = 9;
 
 /// The first version that knows packs and idle shards in the archive.
 pub const PACKS_SINCE: u16 = 9;
+
+/// The first version that can be a member beside a witness.
+pub const WITNESSES_SINCE: u16 = 10;
 
 /// How the steps begin that need [`WAY_BACK_SINCE`].
 pub(crate) const WAY_BACK_STEP: &[u8] = b"{\"WayBack\"";

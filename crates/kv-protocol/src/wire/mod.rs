@@ -82,7 +82,18 @@ pub fn is_refusal(status: &Status) -> bool {
     matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
 }
 
-/// Asks a node which members are up.
+/// Marks a witness in the place of its Redis address, which it does not have, in a
+/// [`MemberEntry`](proto::MemberEntry) and an [`Acquaintance`](proto::Acquaintance).
+pub const WITNESS: &str = "witness";
+
+impl proto::MemberEntry {
+    /// Whether the member is a witness. Its `resp` is the word `witness` then.
+    pub fn is_witness(&self) -> bool {
+        self.resp == WITNESS
+    }
+}
+
+/// Asks a node which members are up. The answer does not say which of them are witnesses.
 pub fn ask_health(caller: impl Caller, deadline: Instant) -> Result<Health, CallError> {
     let report = KvHealthClient::new(caller).report(&HealthRequest {}, deadline)?;
     let mut health = Health::default();

@@ -63,13 +63,14 @@ pub struct Description {
 impl Description {
     /// What any backend knows. It has no name and no ownership.
     pub fn of(status: NodeStatus, health: &Health) -> Description {
+        let data_nodes = || health.members.iter().filter(|it| !health.witnesses.contains(&it.id));
         Description {
             node: status.id,
             leader: status.leader_id,
             term: status.term,
             members: status.members,
-            down: health.members.iter().filter(|it| !it.is_up).map(|it| it.id).collect(),
-            offsets: health.members.iter().map(|it| (it.id, it.match_index)).collect(),
+            down: data_nodes().filter(|it| !it.is_up).map(|it| it.id).collect(),
+            offsets: data_nodes().map(|it| (it.id, it.match_index)).collect(),
             keys: status.keys,
             ..Description::default()
         }

@@ -77,6 +77,7 @@ const MAX_KEPT_BYTES: Tunable = Tunable::new(16 << 20, &[0, 0, 16 << 20]);
 #[derive(Debug)]
 pub struct KvMachine {
     store: Store,
+    is_witness: bool,
     contents: Arc<Contents>,
     sessions: SessionTable,
     garbage: Garbage,
@@ -165,6 +166,7 @@ impl KvMachine {
             replaced: store.budget.charge(Part::Replaced),
             usage: store.budget.charge(Part::Usage),
             store,
+            is_witness: false,
             contents,
             sessions: SessionTable::default(),
             garbage: Garbage::default(),
@@ -197,6 +199,12 @@ impl KvMachine {
         let mut machine = KvMachine { store, ..machine };
         machine.take_over();
         machine
+    }
+
+    /// Makes the machine of a witness, whose store stays empty.
+    #[doc(hidden)]
+    pub fn witness() -> KvMachine {
+        KvMachine { is_witness: true, ..KvMachine::new() }
     }
 
     /// Makes this state the one that its store shows, in place of another.
@@ -248,6 +256,10 @@ impl KvMachine {
 
 impl StateMachine for KvMachine {
     type Output = Outcome;
+
+    fn is_witness(&self) -> bool {
+        self.is_witness
+    }
 
     fn apply(&mut self, id: EntryId, command: Bytes) -> Outcome {
         self.apply_command(id.index, command)

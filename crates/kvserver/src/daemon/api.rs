@@ -35,7 +35,7 @@ use kv_node::topology::replica_sets::Topology;
 use kv_process::net::stream::Stream;
 use kv_protocol::command::since::USERS_SINCE;
 use kv_protocol::command::stop::OUT_OF_MEMORY;
-use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, Refusal, Request};
+use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, Member, NodeStatus, Program, Refusal, Request};
 use kv_protocol::slots::{FIRST_SHARD, ReplicaSet, Routes, ShardId, Slots};
 use kv_protocol::wire::programs::ProgramAnswer;
 use kv_protocol::wire::proto::{
@@ -145,7 +145,10 @@ impl Status for Api {
     }
 
     fn brief_status(&self) -> NodeStatus {
-        self.reporter.status_without_activity()
+        // Redis clients get this status, and must not be sent to a witness.
+        let mut status = self.reporter.status_without_activity();
+        status.leader_id = status.leader_id.filter(|_| self.members.known_leader().is_some());
+        status
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -318,6 +321,14 @@ impl Cluster for Api {
 
     fn dashboard_history(&self) -> serde_json::Value {
         self.dashboard.history_json()
+    }
+
+    fn is_witness(&self) -> bool {
+        self.group.config.is_witness
+    }
+
+    fn witnesses(&self) -> Vec<Member> {
+        self.members.witnesses_now()
     }
 
     fn leader(&self) -> Option<u64> {

@@ -39,6 +39,7 @@ pub(super) fn group_config(config: &kv_config::Config, id: NodeId, options: Opti
         // Applying a write takes about as long again, so a slower one would time out.
         write_time: (settings.request_timeout_ms / 2).max(Duration::from_secs(1)),
         declared: settings.declared(),
+        is_witness: config.is_witness(id.0),
     }
 }
 

@@ -67,7 +67,7 @@ impl Host for NodeHost {
         tracing::info!(%id, data = %path.display(), "recovering");
         let begin = time::now();
         let replica = replica_config(&config.settings, id, config, path);
-        let machine = KvMachine::behind(store.clone());
+        let machine = if self.group.config.is_witness { KvMachine::witness() } else { KvMachine::behind(store.clone()) };
         let prepared =
             Replica::prepare_showing(origin, replica, machine, self.disk(), self.group.loading.clone())?;
         let summary = store.summary();
@@ -165,6 +165,7 @@ pub(crate) fn conf(config: &Config, id: NodeId, options: Options) -> Conf {
             is_preferred: zone.is_some() && zone == config.settings.preferred_zone,
             name: zone.unwrap_or_default(),
         },
+        is_witness: config.is_witness(id.0),
         joins: options.joins,
         is_forced: options.votes_without_data,
         occasion: options.occasion,

@@ -178,7 +178,8 @@ impl Node {
     ) -> Result<Node, NodeError> {
         let settings = &config.settings;
         let secret = load_secret(settings)?;
-        let (backups, archive) = open_buckets(settings)?;
+        let is_witness = config.is_witness(id.0);
+        let (backups, archive) = if is_witness { (None, None) } else { open_buckets(settings)? };
         let sharing = Sharing::new(archive.clone());
         let exposure =
             Exposure::new(settings, load_password(settings)?, secret.clone(), addresses.rpc, addresses.resp);
@@ -310,7 +311,7 @@ impl Node {
         let archiver = archive
             .map(|bucket| Archiver::new(&config, &space, &group, &shards, &reporter, &sharing, bucket));
         let lifecycle = Arc::new(Lifecycle::new(options.is_redis_server, options.loads));
-        let rdb_file = RdbFile::new(&config, &group, &barrier, &lifecycle);
+        let rdb_file = RdbFile::new(&config, &group, &barrier, &lifecycle).filter(|_| !is_witness);
         let consistency =
             ConsistencyCheck::new(&config, &check_result, &space, &roster, &peers, &group, &reporter);
         let changes = MemberChanges::new(&config, &roster, &peers, &group, &members, &forwarder, &sharing);
@@ -443,6 +444,9 @@ impl Node {
         self.backups.iter().for_each(Backups::start);
         self.archiver.iter().for_each(Archiver::start);
         self.rdb_file.iter().for_each(RdbFile::start);
+        if self.group.config.is_witness {
+            return;
+        }
         self.leaders.start();
         self.shards.start();
         self.auditor.start();

@@ -19,6 +19,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// If the name is not known.
 pub(super) fn listen_addresses(config: &Config, id: u64) -> Result<NodeAddresses, NodeError> {
     let mut addresses = config.nodes[&id];
+    addresses.resp.take_if(|_| config.is_witness(id));
     let Some(own) = config.settings.advertised.get(&id).filter(|own| own.is_listened_on) else {
         return Ok(addresses);
     };

@@ -106,7 +106,7 @@ pub(crate) fn run_process(
     fiber_runtime::diagnostics::dump_on_signal(SIGUSR1)
         .map_err(|source| NodeError::System { action: "listen for SIGUSR1", source })?;
 
-    if let Some(bytes) = container_memory_bytes() {
+    if let Some(bytes) = container_memory_bytes().filter(|_| !config.is_witness(id)) {
         sizing::fit_into_container(&mut config.settings, bytes);
     }
     let runtime = runtime(&settings)?;

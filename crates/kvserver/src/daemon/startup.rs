@@ -77,7 +77,11 @@ pub(super) fn start_on(
         None => None,
         Some(address) => Some(open_http(address, &node, &settings, limits, tls.as_ref())?),
     };
-    let sockets = sockets::open(addresses.resp, &settings, node.certificates.resp.as_ref())?;
+    let is_witness = config.is_witness(id.0);
+    let sockets = match is_witness {
+        true => Vec::new(),
+        false => sockets::open(addresses.resp, &settings, node.certificates.resp.as_ref())?,
+    };
     let resp = match sockets.is_empty() {
         true => None,
         false => Some(open_resp(sockets, &node, &settings, limits, tls.as_ref())?),
@@ -124,9 +128,8 @@ pub(super) fn start_on(
         .spawn(move || dashboard.record_history(listener))
         .detach();
     let consistency = Arc::clone(&node.consistency);
-    let comparing = Some(
-        kv_process::runtime::in_background("compare-states").spawn(move || consistency.compare_states()),
-    );
+    let compare = move || consistency.compare_states();
+    let comparing = (!is_witness).then(|| kv_process::runtime::in_background("compare-states").spawn(compare));
     let running = Running { node, agent, comparing, in_flight, resp, http, rpc };
     if let Err(error) = begun {
         let error = start_failure(&running.node.config, id, error);
@@ -146,7 +149,7 @@ fn open_rpc(
     let settings = &node.config.settings;
     let members = Arc::clone(&node.members);
     let mut rpc = Server::builder()
-        .interceptor(Gate::new(Arc::clone(&node.auth), &node.metrics))
+        .interceptor(Gate::new(Arc::clone(&node.auth), node.group.config.is_witness, &node.metrics))
         .service(LoginService::new(Arc::clone(&node.auth)))
         .reflection(true)
         .diagnostics(node.peers.diagnostics().clone())

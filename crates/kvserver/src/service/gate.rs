@@ -60,24 +60,34 @@ const FOR_USERS: &[(&str, &str, Needs)] = &[
     (calls::SERVICE, calls::BASE, Needs::Rights(Rights::check_backup)),
 ];
 
+/// The services that a witness serves, beside `Kv.Status` and those of other crates. It has no keys
+/// and no map of the shards, so it would answer the rest wrongly.
+const AT_WITNESSES: &[&str] =
+    &["KvLogin", "KvPeer", "KvMeeting", "KvLineage", "KvClock", "KvHistory", "KvDrift", "KvHealth", "KvMembers"];
+
 /// The first interceptor of the peer port. It counts and logs all refusals, also those of methods.
 pub(crate) struct Gate {
     auth: Arc<Auth>,
+    is_witness: bool,
     refusals: Arc<Counter>,
     log: Throttle,
 }
 
 impl Gate {
-    pub(crate) fn new(auth: Arc<Auth>, metrics: &Registry) -> Gate {
+    pub(crate) fn new(auth: Arc<Auth>, is_witness: bool, metrics: &Registry) -> Gate {
         let help = "Calls on the peer port that were refused for a missing login or permission.";
         let refusals = metrics.counter("kv_peer_port_refusals_total", help, &[]);
-        Gate { auth, refusals, log: Throttle::default() }
+        Gate { auth, is_witness, refusals, log: Throttle::default() }
     }
 
     fn check(&self, call: &IncomingCall<'_>) -> Result<(), Status> {
         let cx = call.context();
         let service = call.service();
         let method = call.method();
+        let needs_data = |name| !AT_WITNESSES.contains(&name) && (name, method) != ("Kv", "Status");
+        if self.is_witness && service.strip_prefix("moon.kv.").is_some_and(needs_data) {
+            return Err(Status::not_executed(Code::Unavailable, "this node is a witness: ask a data node"));
+        }
         let claim = match identity(cx) {
             Some(Identity::User(claim)) => claim,
             Some(Identity::Secret { .. }) => return Ok(()),

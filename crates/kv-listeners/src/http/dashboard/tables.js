@@ -37,7 +37,8 @@ function state({ is_up: isUp, status, report }, view) {
   return status ? element("span", "good", `up ${duration(status.uptime_ms)}`) : element("b", "warning", "no answer");
 }
 
-function role({ status, votes }) {
+function role({ status, votes, is_witness }) {
+  if (is_witness) return status?.role === "leader" ? element("b", "", "witness, leader") : "witness";
   if (status?.role === "leader") return element("b", "", "leader");
   if (status?.role === "starting") return "starting";
   return votes ? status?.role.replace("_", "-") ?? "voter" : "learner";

@@ -332,7 +332,7 @@ impl Operator {
     }
 
     fn add(&mut self, id: NodeId, address: String, votes: bool) -> bool {
-        self.order(id, Change::Add { addresses: vec![address], votes })
+        self.order(id, Change::Add { addresses: vec![address], votes, is_witness: false })
     }
 
     /// Runs `kvctl member`, at times twice. Returns whether it has succeeded.

@@ -68,7 +68,7 @@ impl MemberView {
     /// The states of the other members. One that does not answer has no process ID, and a note.
     pub(crate) fn statuses_of_others(&self) -> Vec<FullStatus> {
         let asked: Vec<(u64, JoinHandle<Result<FullStatus, String>>)> = self
-            .members_now()
+            .all_members_now()
             .iter()
             .filter(|member| member.id != self.group.id().0)
             .map(|member| (member.id, self.ask_for_status(member)))
@@ -102,6 +102,13 @@ impl MemberView {
     /// The bytes a second by which the log of another node may grow, if it answers and has a limit.
     pub fn log_rate_of(&self, id: NodeId) -> Option<u64> {
         self.full_status_at(id, self.group.call_deadline(STATUS_TIMEOUT)).ok()?.max_log_rate
+    }
+
+    /// The keys of the leader and their bytes, if another node leads and answers.
+    pub fn size_at_leader(&self) -> Option<(u64, u64)> {
+        let leader = self.known_leader().filter(|leader| *leader != self.group.id())?;
+        let status = self.status_at(leader, self.group.call_deadline(STATUS_TIMEOUT)).ok()?;
+        Some((status.keys, status.live_bytes))
     }
 
     pub(crate) fn status_at(&self, node: NodeId, deadline: Instant) -> Result<NodeStatus, Error> {

@@ -54,10 +54,19 @@ impl Node<'_> {
 pub(crate) fn run(
     count: Option<usize>,
     wanted_shards: Option<usize>,
+    has_witness: bool,
     log_dir: Option<PathBuf>,
     settings: &SettingArguments,
 ) -> Result<(), String> {
-    let settings = &with_conf_file(settings, count)?;
+    let mut settings = with_conf_file(settings, count)?;
+    if has_witness {
+        let loaded = Config::load(settings.conf_file(), environment(), settings.flags()?);
+        let nodes = loaded.map_err(|error| error.to_string())?.0.nodes;
+        let key = format!("node{}witness", nodes.into_keys().last().unwrap_or_default());
+        settings.set.retain(|(other, _)| !other.eq_ignore_ascii_case(&key));
+        settings.set.push((key, "on".to_owned()));
+    }
+    let settings = &settings;
     let config = settings.load()?;
     let file = settings.conf_file();
     if let Some(count) = count
@@ -393,7 +402,7 @@ fn await_leader(
             .collect();
         let leader = states.iter().flatten().find_map(|state| state.leader_id);
         let all = states.iter().flatten().filter(|state| state.leader_id == leader).count();
-        if leader.is_some() && all == config.nodes.len() {
+        if leader.is_some_and(|id| !config.is_witness(id)) && all == config.nodes.len() {
             return states.into_iter().collect();
         }
         if started.elapsed() > TIMEOUT && !remarked {
@@ -415,7 +424,11 @@ fn await_leader(
 }
 
 fn print_table(shards: &[Shard], states: &[Vec<NodeStatus>]) {
-    let members = |config: &Config| Vec::from_iter(config.nodes.keys().filter_map(|id| config.member(*id)));
+    let member = |config: &Config, id: u64| {
+        let member = config.member(id)?;
+        Some(if config.is_witness(id) { Member { resp: String::new(), ..member } } else { member })
+    };
+    let members = |config: &Config| Vec::from_iter(config.nodes.keys().filter_map(|id| member(config, *id)));
     let first = &shards[0];
     let mut hint = String::new();
     let config = &first.config;
@@ -439,7 +452,7 @@ fn print_table(shards: &[Shard], states: &[Vec<NodeStatus>]) {
         }
         hint = format!("\nTry: redis-cli -h {host} -p {port}{options} set greeting hello");
     }
-    if let Some(node) = nodes.iter().find(|node| !node.http.is_empty()) {
+    if let Some(node) = nodes.iter().find(|node| !node.http.is_empty() && !config.is_witness(node.id)) {
         let scheme = if config.settings.tls_cert.is_some() { "https" } else { "http" };
         hint.insert_str(0, &format!("\nDashboard: {scheme}://{}/\n", node.http));
     }
@@ -456,10 +469,11 @@ fn print_table(shards: &[Shard], states: &[Vec<NodeStatus>]) {
         for (Member { id, rpc, resp, http }, state) in members(&shard.config).into_iter().zip(states) {
             let cluster = shown(beside(&resp, config.settings.cluster_port_offset).unwrap_or_default());
             let number = number.to_string();
+            let role = if config.is_witness(id) { "witness" } else { state.role.as_str() };
             let id = id.to_string();
             let pid = state.pid.to_string();
             out +=
-                &line([&number, &id, state.role.as_str(), &rpc, &shown(resp), &cluster, &shown(http), &pid]);
+                &line([&number, &id, role, &rpc, &shown(resp), &cluster, &shown(http), &pid]);
         }
     }
     out += &further_ports(first, &nodes);

@@ -115,6 +115,9 @@ enum Command {
         /// each are 100 above those of the one before. By default as many as the data directory has
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=64))]
         shards: Option<u8>,
+        /// Make the last node a witness, which votes and loads no data
+        #[arg(long)]
+        witness: bool,
         /// Write each node's output to DIR/node-<ID>.log, or DIR/shard-<N>-node-<ID>.log,
         /// instead of standard error
         #[arg(long, value_name = "DIR")]
@@ -251,8 +254,8 @@ fn main() -> ExitCode {
     };
     let result = match arguments.command {
         None => run_node(&arguments.node),
-        Some(Command::Cluster { nodes, shards, log_dir, settings }) => {
-            cluster::run(nodes, shards.map(usize::from), log_dir, &settings)
+        Some(Command::Cluster { nodes, shards, witness, log_dir, settings }) => {
+            cluster::run(nodes, shards.map(usize::from), witness, log_dir, &settings)
         }
         Some(Command::Check { conf, settings }) => {
             check(&SettingArguments { file: conf.or(settings.file.clone()), ..settings })

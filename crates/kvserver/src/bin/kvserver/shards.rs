@@ -113,7 +113,8 @@ pub(crate) fn join(
 ) -> Result<(), String> {
     let new: Vec<&Shard> = shards.iter().skip(1).filter(|shard| !shard.joined_file().exists()).collect();
     let peer_ports = |Shard { config, .. }: &&Shard| {
-        config.nodes.keys().filter_map(|id| Some(config.member(*id)?.rpc)).collect()
+        let data_nodes = config.nodes.keys().filter(|id| !config.is_witness(**id));
+        data_nodes.filter_map(|id| Some(config.member(*id)?.rpc)).collect()
     };
     let addresses: Vec<Vec<String>> = new.iter().map(peer_ports).collect();
     kvserver::ctl::join_shards(clerk, &addresses, timeout, is_stopping).map_err(|error| error.to_string())?;

@@ -4,7 +4,7 @@ pub use kv_config::settings::{KEYS, Key, local_cluster, node_lines, reference, r
 pub use kv_config::{LeaseUse, LogFormat, SyncMode};
 
 use std::any::Any;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -46,6 +46,8 @@ macro_rules! released {
             $($( #[doc = $later_why] pub $later: $later_type, )*)*
             /// The zones of the nodes that have a `nodeNzone`.
             pub zones: BTreeMap<u64, String>,
+            /// The nodes that have `nodeNwitness=on`.
+            pub witnesses: BTreeSet<u64>,
         }
 
         impl Settings {
@@ -58,6 +60,7 @@ macro_rules! released {
                     $($( $later: later.$later, )*)*
                     advertised: own.advertised,
                     zones: later.zones,
+                    witnesses: later.witnesses,
                 }
             }
         }
@@ -65,7 +68,7 @@ macro_rules! released {
         fn split(inner: kv_config::Settings) -> (Settings, LaterSettings) {
             (
                 Settings { $( $field: inner.$field, )* advertised: inner.advertised },
-                LaterSettings { $($( $later: inner.$later, )*)* zones: inner.zones },
+                LaterSettings { $($( $later: inner.$later, )*)* zones: inner.zones, witnesses: inner.witnesses },
             )
         }
     };

@@ -1,0 +1,113 @@
+//! The rules for witnesses. Pure, as all rules.
+//!
+//! A node runs as a witness if its own configuration file says so, and the leader records that in
+//! the list of members. A witness that is not recorded yet is safe: to the others it is a node that
+//! loads. So these rules only keep an operator from building a cluster that cannot serve.
+
+use kv_protocol::command::since::{WITNESSES_SINCE, lowest_version};
+use raft_core::core::{Member, Membership, NodeId};
+
+use super::facts::{Data, Facts, NodeInfo, Peer};
+use super::upkeep::{Upkeep, process};
+
+/// With fewer data voters, the loss of one machine would stop a cluster that has a witness.
+pub(super) const MIN_DATA_VOTERS: usize = 2;
+
+/// Learners that are to vote count as they will.
+fn will_vote(member: &Member) -> bool {
+    member.votes() || member.promote
+}
+
+fn data_voters(members: &Membership) -> usize {
+    members.members().iter().filter(|member| will_vote(member) && !member.witness).count()
+}
+
+fn lacks_data_voters(members: &Membership) -> bool {
+    members.members().iter().any(|member| will_vote(member) && member.witness)
+        && data_voters(members) < MIN_DATA_VOTERS
+}
+
+fn with_witness(members: &Membership, id: NodeId) -> Membership {
+    let mark = |member: &Member| {
+        let mut member = member.clone();
+        member.witness |= member.id == id;
+        member
+    };
+    Membership::new(members.cluster(), members.members().iter().map(mark))
+}
+
+/// Says why this node must not run as a witness. `newest` is the newest list that it has heard of.
+pub(super) fn objection(facts: Facts<'_>, newest: Option<&Membership>) -> Option<String> {
+    let id = facts.own.id;
+    let listed = newest.and_then(|members| members.get(id));
+    if !facts.own.is_witness || listed.is_some_and(|member| member.witness) {
+        return None;
+    }
+    let is_member = |node: &NodeInfo| match newest {
+        Some(members) => members.get(node.id).is_some(),
+        None => facts.conf.nodes.contains_key(&node.id),
+    };
+    let mut others = facts.others().filter(|(answer, node)| answer.is_expected && is_member(node));
+    if let Some((_, older)) = others.find(|(_, node)| node.application < WITNESSES_SINCE) {
+        return Some(format!(
+            "this node cannot be a witness, because node {} runs a release before 0.6.0. Upgrade all members first, or \
+             remove node{id}witness",
+            older.id
+        ));
+    }
+    let next = with_witness(newest.filter(|_| listed.is_some_and(will_vote))?, id);
+    lacks_data_voters(&next).then(|| {
+        format!(
+            "this node cannot be a witness, because only {} of the voters would have the data in memory, and at least \
+             {MIN_DATA_VOTERS} must. Add a data node first, or remove node{id}witness",
+            data_voters(&next)
+        )
+    })
+}
+
+/// Says why an operator's change from `members` to `target` is refused.
+pub(super) fn objection_to_change(members: &Membership, target: &Membership, is_forced: bool) -> Option<String> {
+    let left = data_voters(target);
+    let is_worse = left < data_voters(members) || !lacks_data_voters(members);
+    if !lacks_data_voters(target) || !is_worse {
+        None
+    } else if left == 0 {
+        Some("only witnesses would vote, and no node could serve clients".to_owned())
+    } else {
+        let remedy = if left < data_voters(members) { ", or use --force" } else { "" };
+        (!is_forced).then(|| {
+            format!("a witness would have only one data voter beside it. Add a data node first{remedy}")
+        })
+    }
+}
+
+/// Records one member that has become a witness or a data node.
+pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
+    let own = facts.own;
+    let mut step = Upkeep::Done;
+    for member in data.members.members() {
+        let node = if member.id == own.id { Some(own) } else { process(data, peers, member.id).map(|it| it.node) };
+        let Some(node) = node.filter(|node| data.counts(node) && node.is_witness != member.witness) else {
+            continue;
+        };
+        let mut member = member.clone();
+        member.witness = node.is_witness;
+        member.priority = 0;
+        // A member that was added as a witness has no recorded Redis port.
+        if let (Some(recorded), Some(named)) = (member.addresses.get_mut(1), node.addresses.get(1))
+            && recorded.is_empty()
+        {
+            recorded.clone_from(named);
+        }
+        let text = format!("node {} is a {}", member.id, if member.witness { "witness" } else { "data node" });
+        let mut next = data.members.clone();
+        next.set(member);
+        // The node ends by itself if it must not be a witness.
+        let is_allowed = lowest_version(&next) >= WITNESSES_SINCE && !lacks_data_voters(&next);
+        if is_allowed || !node.is_witness {
+            return Upkeep::Record(next, text);
+        }
+        step = Upkeep::Later;
+    }
+    step
+}
