@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 use fiber_rpc::{CallError, Channel, Code};
 use fiber_runtime::time;
 use kv_protocol::slots::ReshardRequest;
+use kv_protocol::wire::hot_keys::{self, KeyTotals};
 use kv_protocol::wire::is_refusal;
 use kv_protocol::wire::proto::{
     ChangeMemberRequest, KvMembersClient, ListMembersRequest, MemberEntry, TransferRequest,
 };
+use kv_protocol::wire::proto::{ClientsRequest, KvClientsClient};
 use kv_protocol::wire::shards::{self, Report};
 
 use super::{Clerk, ClerkError};
@@ -32,6 +34,15 @@ impl Clerk {
     pub fn members_at(&self, node: SocketAddr) -> Result<Vec<MemberEntry>, CallError> {
         let client = KvMembersClient::new(self.shared.endpoints.channel(node));
         Ok(client.list(&ListMembersRequest {}, time::now() + self.shared.config.attempt_timeout)?.members)
+    }
+
+    /// The requests for the hottest keys of one node, since it was first asked.
+    #[doc(hidden)]
+    pub fn hot_keys_at(&self, node: SocketAddr) -> Option<KeyTotals> {
+        let client = KvClientsClient::new(self.shared.endpoints.channel(node));
+        let request = ClientsRequest { words: vec![hot_keys::TOP.into()] };
+        let answer = client.ask(&request, time::now() + self.shared.config.attempt_timeout).ok()?;
+        serde_json::from_str(&answer.lines).ok()
     }
 
     /// Changes one member, and waits until the change is committed.

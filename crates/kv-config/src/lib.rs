@@ -299,7 +299,9 @@ impl Config {
         if let Some(zone) = settings.preferred_zone.as_ref().filter(|zone| !can_lead_in(zone)) {
             let key = "preferred_zone".to_owned();
             let problem = match zones.values().any(|it| it == zone) {
-                true => format!("only witnesses are in the zone {zone}, and a witness cannot serve as the leader"),
+                true => {
+                    format!("only witnesses are in the zone {zone}, and a witness cannot serve as the leader")
+                }
                 false => format!("no node is in the zone {zone}: give each node a nodeNzone"),
             };
             return Err(ConfigError::Value { origin: assignments[&key].1.clone(), key, problem });

@@ -121,7 +121,8 @@ fn split(key: &str) -> Option<(&str, &str)> {
     let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
     let (id, field) = rest.split_at(digits);
     let canonical = !id.is_empty() && (id == "0" || !id.starts_with('0'));
-    (canonical && matches!(field, "ip" | "port" | "resp" | "http" | "listen" | "zone" | "witness")).then_some((id, field))
+    (canonical && matches!(field, "ip" | "port" | "resp" | "http" | "listen" | "zone" | "witness"))
+        .then_some((id, field))
 }
 
 pub(crate) fn is_key(key: &str) -> bool {
@@ -175,8 +176,11 @@ pub(crate) fn assemble(file: &Path, keys: &[(&str, &str, &Origin)]) -> Result<No
         }
     }
     let data_nodes = all.nodes.len() - all.witnesses.len();
-    if let Some((key, _, origin)) = all.witnesses.last().filter(|_| data_nodes < 2).map(|id| fields[id]["witness"]) {
-        let problem = format!("a witness needs at least two data nodes beside it, and the file names {data_nodes}");
+    if let Some((key, _, origin)) =
+        all.witnesses.last().filter(|_| data_nodes < 2).map(|id| fields[id]["witness"])
+    {
+        let problem =
+            format!("a witness needs at least two data nodes beside it, and the file names {data_nodes}");
         return Err(fail(key, origin, problem));
     }
     Ok(all)

@@ -12,6 +12,7 @@ use kv_config::{Config, is_address, look_up, node_lines};
 use kv_node::peers::full_status::FullStatus;
 use kv_node::verdict::Vitals;
 use kv_protocol::command::Health;
+use kv_protocol::wire::hot_keys::KeyTotals;
 use kv_protocol::wire::proto::MemberEntry;
 use kv_protocol::wire::shards::Report;
 
@@ -146,6 +147,11 @@ impl Endpoint {
     /// Which members are up, if the node reports that.
     pub(crate) fn health(&self, clerk: &BlockingClerk) -> Option<Health> {
         self.found.iter().flatten().find_map(|&address| clerk.run(move |clerk| clerk.health(address)).ok())
+    }
+
+    /// The hot keys of the node; `None` if it is older, or the user may not see them.
+    pub(crate) fn hot_keys(&self, clerk: &BlockingClerk) -> Option<KeyTotals> {
+        self.found.iter().flatten().find_map(|&address| clerk.run(move |clerk| clerk.hot_keys_at(address)))
     }
 
     /// The members as the node knows them.

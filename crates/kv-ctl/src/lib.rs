@@ -14,6 +14,7 @@ mod editor;
 mod endpoints;
 mod health;
 mod help;
+mod hot_keys;
 mod members;
 mod operations;
 mod output;

@@ -185,7 +185,9 @@ fn warn_of_typos(MemberEntry { id, rpc, resp, http, votes, .. }: &MemberEntry) {
     let host = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
     let learner = if *votes { "" } else { " --learner" };
     for (flag, address) in [("--resp", resp), ("--http", http)] {
-        if !["", WITNESS].contains(&address.as_str()) && host(address) != host(rpc) && !Endpoint::new(address.clone()).is_listening()
+        if !["", WITNESS].contains(&address.as_str())
+            && host(address) != host(rpc)
+            && !Endpoint::new(address.clone()).is_listening()
         {
             say!(
                 "kvctl: warning: {flag} {address} names another host than {rpc}, and accepts no connection from \

@@ -173,7 +173,8 @@ impl Output {
             (false, true) => "catching up",
             (false, false) => "learner",
         };
-        let resp = |member: &MemberEntry| if member.is_witness() { String::new() } else { member.resp.clone() };
+        let resp =
+            |member: &MemberEntry| if member.is_witness() { String::new() } else { member.resp.clone() };
         if self.json {
             let member = |member: &MemberEntry| {
                 json!({

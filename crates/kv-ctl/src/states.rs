@@ -6,6 +6,7 @@ use kv_node::peers::full_status::FullStatus;
 use kv_process::background::Job;
 use kv_protocol::command::{Health, NodeStatus, Role};
 use kv_protocol::slots::silence;
+use kv_protocol::wire::hot_keys::KeyTotals;
 use kv_protocol::wire::shards::Listed;
 use kv_transfer::{say, terminal};
 use serde_json::{Value, json};
@@ -37,14 +38,26 @@ impl Output {
     ///
     /// # Errors
     /// Its reader has closed it.
-    pub(crate) fn figures(&self, surveys: &Surveys, of: impl Fn(&Look) -> Figures) -> io::Result<()> {
+    pub(crate) fn figures(
+        &self,
+        surveys: &Surveys,
+        of: impl Fn(&Look) -> Figures,
+        hot_keys: &KeyTotals,
+    ) -> io::Result<()> {
         let figures = |survey: &Survey| Vec::from_iter(survey.nodes.iter().map(&of));
+        let key_json = |(key, requests): &(Vec<u8>, u64)| json!({ "key": terminal::quoted(key), "requests_per_second": requests });
         self.shards(
             surveys,
-            &[],
+            &[("hot_keys", hot_keys.iter().map(key_json).collect())],
             |survey| figures_json(&figures(survey), &survey.health),
             |survey| self.figures_table(&figures(survey), &survey.health),
-        )
+        )?;
+        if self.is_json() || hot_keys.is_empty() {
+            return Ok(());
+        }
+        self.write(b"\nrequests/s  hot key")?;
+        let line = |(key, requests): &(Vec<u8>, u64)| format!("{requests:<10}  {}", terminal::quoted(key));
+        hot_keys.iter().try_for_each(|key| self.write(line(key).as_bytes()))
     }
 
     /// Prints each shard. The JSON object is that of the given nodes, and has all shards in

@@ -7,6 +7,7 @@ use kv_protocol::command::NodeStatus;
 use kv_transfer::say;
 use kv_transfer::terminal::StopKeys;
 
+use crate::hot_keys::Counted;
 use crate::survey::{Look, Surveys};
 use crate::{CtlError, FAILED, OK, Session};
 
@@ -22,6 +23,7 @@ pub(crate) fn show(session: &Session, interval: Duration, count: Option<u64>) ->
     let look = |earlier: Option<&_>| Surveys::take(&session.clerk, &session.endpoints, earlier);
     let keys = StopKeys::listen();
     let mut before = look(None);
+    let mut counted = Counted::ask(&session.clerk, &before);
     let mut tables = 0;
     loop {
         match &keys {
@@ -30,6 +32,7 @@ pub(crate) fn show(session: &Session, interval: Duration, count: Option<u64>) ->
             None => std::thread::sleep(interval),
         }
         let now = look(before.report.as_ref());
+        let earlier = std::mem::replace(&mut counted, Counted::ask(&session.clerk, &now));
         if clears {
             let _ = io::stdout().write_all(CLEAR.as_bytes()); // the table will fail as well
         }
@@ -37,7 +40,7 @@ pub(crate) fn show(session: &Session, interval: Duration, count: Option<u64>) ->
         let figures = |now: &Look| {
             Figures::new(before.nodes().find(|before| before.address == now.address).unwrap_or(now), now)
         };
-        if session.output.figures(&now, figures).is_err() {
+        if session.output.figures(&now, figures, &counted.since(&earlier)).is_err() {
             return Ok(OK);
         }
         tables += 1;

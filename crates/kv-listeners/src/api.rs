@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use kv_config::Settings;
 use kv_node::auth::users::Admission;
+use kv_node::changes::ChangeFeed;
 use kv_node::forward::reads::LocalReads;
 use kv_node::group::cross_slot::CrossSlotCounters;
 use kv_node::group::{Answer, Answers, Forwarding, MemoryLimit, RequestOptions, RollCalls, Sockets};
@@ -20,7 +21,9 @@ use kv_node::shards::Port;
 use kv_node::status::RedisReplicas;
 use kv_process::net::stream::Stream;
 use kv_protocol::command::since::TYPES_SINCE;
-use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, Member, NodeStatus, Program, ReadMode, Request};
+use kv_protocol::command::{
+    DatabaseCounts, Error, Health, KeyPage, Member, NodeStatus, Program, ReadMode, Request,
+};
 use kv_protocol::slots::{ReplicaSet, Routes, ShardId, Slots};
 use kv_protocol::wire::proto::{ClientsResponse, RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
@@ -141,6 +144,8 @@ pub trait Status {
 
 /// The calls that need a Raft group.
 pub trait Cluster: Send + Sync {
+    fn change_feed(&self) -> &ChangeFeed;
+
     /// Whether this node is a witness.
     fn is_witness(&self) -> bool;
 

@@ -11,6 +11,7 @@
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 
 pub mod auth;
+pub mod changes;
 pub mod drift;
 pub mod error;
 pub mod forward;

@@ -192,7 +192,8 @@ impl ConsistencyCheck {
             }
         }
         let comparisons = hashes.iter().map(|&(index, own)| {
-            let voters = members.members().iter().filter(|member| member.is_data_voter()).map(|member| member.id);
+            let voters =
+                members.members().iter().filter(|member| member.is_data_voter()).map(|member| member.id);
             let vote =
                 |id| if id == self.group.id() { Some(own) } else { reported.get(&(id, index)).copied() };
             Comparison { index, own, votes: voters.map(|id| (id, vote(id))).collect() }

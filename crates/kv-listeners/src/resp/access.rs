@@ -249,6 +249,11 @@ impl Login {
         self.user.may_back_up()
     }
 
+    /// The user as the login knows it.
+    pub(super) fn rights(&self) -> Arc<User> {
+        Arc::clone(&self.user)
+    }
+
     /// Whether the user may do everything.
     pub(super) fn is_free(&self) -> bool {
         self.user.is_free()

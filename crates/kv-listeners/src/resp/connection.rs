@@ -6,6 +6,7 @@
 //! The fiber does one thing at a time. Only when the client does not take its replies, a
 //! [`Backlog`] sends them and reads on meanwhile.
 
+mod changes;
 mod identity;
 mod permit;
 

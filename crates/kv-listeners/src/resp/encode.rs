@@ -62,6 +62,9 @@ const CODES: &[&str] = &[
     "NOGROUP",
     "BUSYGROUP",
     "UNBLOCKED",
+    "BADCURSOR",
+    "HISTORYGONE",
+    "WRONGCLUSTER",
 ];
 
 /// Stands for the codes that scripts make up: they may contain anything.

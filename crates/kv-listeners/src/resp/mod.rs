@@ -62,6 +62,7 @@ mod push;
 mod pause;
 
 mod hold;
+mod hot_keys;
 
 mod drain;
 

@@ -15,12 +15,14 @@ use kv_process::background::Job;
 use kv_process::metrics::{Registry, Sample};
 use kv_process::runtime::placement::Placement;
 use kv_process::runtime::spawn_for;
+use kv_protocol::wire::hot_keys::KeyTotals;
 use kv_protocol::wire::proto::ClientsResponse;
 use kv_store::redis::monitor::Monitors;
 use kv_store::redis::{NO_SUCH_DATABASE, Spec, session};
 
 use super::client::Client;
 use super::hold::HOLD;
+use super::local::hot_keys;
 use super::local::{connections, information, sentinel};
 use super::push::blocked::End;
 use super::push::redirects::INVALIDATE;
@@ -250,8 +252,15 @@ impl ServerHandle {
             [name, rest @ ..] if name == roll_call::REPORT => {
                 roll_call::answer(&self.state.registrar, rest).map(|()| counted(0))
             }
+            [name, order] if name == hot_keys::QUESTION => hot_keys::answer_node(&self.state, order),
             _ => connections::answer_node(&self.state, words),
         }
+    }
+
+    /// Returns the requests for the hottest keys, for `kvctl top`. The first call begins to count.
+    #[doc(hidden)]
+    pub fn hot_keys(&self) -> KeyTotals {
+        self.state.hot_keys.for_top()
     }
 }
 

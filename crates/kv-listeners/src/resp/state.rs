@@ -18,6 +18,7 @@ use super::access::Access;
 use super::client::Client;
 use super::config::{Config, Timeouts};
 use super::hold::Hold;
+use super::hot_keys::HotKeys;
 use super::metrics::Metrics;
 use super::other_nodes::OtherNodes;
 use super::pause::Pause;
@@ -78,6 +79,7 @@ pub(super) struct ServerState {
     /// The node that this one names as the master. The lock is held while that changes.
     pub(super) master: Mutex<Option<u64>>,
     pub(super) hold: Hold,
+    pub(super) hot_keys: HotKeys,
     /// Once it has begun, each connection ends after its next reply.
     pub(super) last_replies: Stop,
     /// The memory that the process had taken before it had data or clients.
@@ -184,6 +186,7 @@ impl ServerState {
             traces: None,
             sentinel_clients: SentinelClients::default(),
             master: Mutex::new(None),
+            hot_keys: HotKeys::default(),
             hold: Hold::default(),
             last_replies: Stop::default(),
             startup_bytes: kv_process::metrics::process::resident().anonymous_bytes,

@@ -157,7 +157,8 @@ impl DriftCheck {
 
     fn compare_with_members(&self, before: &BTreeMap<u64, Keys>) -> BTreeMap<u64, Keys> {
         let id = self.group.id().0;
-        let others = self.members.all_members_now().into_iter().map(|member| member.id).filter(|it| *it != id);
+        let others =
+            self.members.all_members_now().into_iter().map(|member| member.id).filter(|it| *it != id);
         let channel = |other| Some((other, self.peers.transport().channel(NodeId(other))?.clone()));
         let channels: Vec<(u64, Channel)> = others.filter_map(channel).collect();
         let is_remote = |channel: &Channel| peer(channel).is_some_and(|address| !is_loopback(address));

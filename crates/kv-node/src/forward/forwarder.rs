@@ -279,7 +279,9 @@ impl Forwarder {
     fn locate_own(&self, named: Option<NodeId>, forwarding: Forwarding) -> Result<Location, Error> {
         let leader = match self.group.replica.get().map(Replica::standing) {
             Some((Role::Leader, ..)) => return Ok(Location::Here),
-            Some((.., leader)) => self.members.serving_leader(leader).filter(|leader| *leader != self.group.id()),
+            Some((.., leader)) => {
+                self.members.serving_leader(leader).filter(|leader| *leader != self.group.id())
+            }
             // A cluster that forms has no leader yet; a node that recovers may take long.
             None if self.roster.is_read() => None,
             None => return Err(Error::refused(Refusal::Starting)),

@@ -5,7 +5,7 @@
 
 use kv_protocol::command::Program;
 use kv_protocol::command::since::{
-    EFFECTS_SINCE, KEPT_REPLIES_SINCE, RESERVED_SINCE, SET_BACK_SINCE, TYPES_SINCE,
+    CHANGES_SINCE, EFFECTS_SINCE, KEPT_REPLIES_SINCE, RESERVED_SINCE, SET_BACK_SINCE, TYPES_SINCE,
 };
 
 /// The version of the application that all members understand.
@@ -36,6 +36,11 @@ impl Dialect {
     /// Whether the leader may evict keys.
     pub(super) fn can_evict(self) -> bool {
         self.0 >= TYPES_SINCE
+    }
+
+    /// Whether an entry may say that its removals are evictions.
+    pub(super) fn marks_evictions(self) -> bool {
+        self.0 >= CHANGES_SINCE
     }
 
     /// Whether the state has scripts and functions.

@@ -1,4 +1,4 @@
-//! Wakes the watches when keys have changed.
+//! Wakes the watches and the blocked readers of `CHANGES` when keys have changed.
 
 use std::time::Duration;
 

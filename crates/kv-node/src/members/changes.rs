@@ -365,7 +365,13 @@ mod tests {
         let mut members = Membership::of_voters(&[id]);
         let mut add = |given, node: Option<&NodeInfo>| {
             let known = [(id, list(["a:1", "a:2", "a:3"]))];
-            edit(&mut members, id, &Change::Add { addresses: list(given), votes: true, is_witness: false }, node, &known);
+            edit(
+                &mut members,
+                id,
+                &Change::Add { addresses: list(given), votes: true, is_witness: false },
+                node,
+                &known,
+            );
             members.get(id).unwrap().addresses.clone()
         };
         assert_eq!(add(["a:1", "", ""], None), ["a:1", "a:2", "a:3"]);

@@ -36,7 +36,8 @@ const UNKNOWN_TERMS: Term = 1 << 16;
 /// Decides the next step of a node.
 pub(super) fn decide(facts: Facts<'_>) -> Step {
     let peers = facts.peers_of(facts.own.data().map_or(0, |data| data.cluster));
-    let known = peers.iter().filter(|peer| peer.answer.is_expected).map(|peer| peer.data).chain(facts.own.data());
+    let known =
+        peers.iter().filter(|peer| peer.answer.is_expected).map(|peer| peer.data).chain(facts.own.data());
     if let Some(reason) = witnesses::objection(facts, newest(known).map(|data| &data.members)) {
         return Step::Refuse { reason, is_final: false };
     }

@@ -100,7 +100,9 @@ fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
         if member.id != own.id {
             return Upkeep::Record(next, format!("node {} has another data directory", member.id));
         }
-        if let Some(transferee) = next.members().iter().find(|member| member.is_data_voter() && is_listed(member)) {
+        if let Some(transferee) =
+            next.members().iter().find(|member| member.is_data_voter() && is_listed(member))
+        {
             return Upkeep::TransferLeadership(transferee.id);
         }
     }

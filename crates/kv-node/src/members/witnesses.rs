@@ -66,7 +66,11 @@ pub(super) fn objection(facts: Facts<'_>, newest: Option<&Membership>) -> Option
 }
 
 /// Says why an operator's change from `members` to `target` is refused.
-pub(super) fn objection_to_change(members: &Membership, target: &Membership, is_forced: bool) -> Option<String> {
+pub(super) fn objection_to_change(
+    members: &Membership,
+    target: &Membership,
+    is_forced: bool,
+) -> Option<String> {
     let left = data_voters(target);
     let is_worse = left < data_voters(members) || !lacks_data_voters(members);
     if !lacks_data_voters(target) || !is_worse {
@@ -86,7 +90,8 @@ pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkee
     let own = facts.own;
     let mut step = Upkeep::Done;
     for member in data.members.members() {
-        let node = if member.id == own.id { Some(own) } else { process(data, peers, member.id).map(|it| it.node) };
+        let node =
+            if member.id == own.id { Some(own) } else { process(data, peers, member.id).map(|it| it.node) };
         let Some(node) = node.filter(|node| data.counts(node) && node.is_witness != member.witness) else {
             continue;
         };
@@ -99,7 +104,8 @@ pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkee
         {
             recorded.clone_from(named);
         }
-        let text = format!("node {} is a {}", member.id, if member.witness { "witness" } else { "data node" });
+        let text =
+            format!("node {} is a {}", member.id, if member.witness { "witness" } else { "data node" });
         let mut next = data.members.clone();
         next.set(member);
         // The node ends by itself if it must not be a witness.

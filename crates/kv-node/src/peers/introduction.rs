@@ -34,14 +34,7 @@ pub fn encode(node: &NodeInfo) -> Acquaintance {
         addresses.resize(addresses.len().max(2), String::new());
         WITNESS.clone_into(&mut addresses[1]);
     }
-    Acquaintance {
-        node: Some(message),
-        addresses,
-        configured,
-        log,
-        zone,
-        is_preferred,
-    }
+    Acquaintance { node: Some(message), addresses, configured, log, zone, is_preferred }
 }
 
 /// Adds to `message` what version 0.2 knows of the data of node `id`, and returns the rest.

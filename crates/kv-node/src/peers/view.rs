@@ -125,7 +125,9 @@ impl MemberView {
     pub fn serving_leader(&self, known: Option<NodeId>) -> Option<NodeId> {
         let is_witness = |id: &NodeId| match self.report_from_outside() {
             Some(report) => report.get(*id).is_some_and(MemberEntry::is_witness),
-            None => self.group.replica.get().is_some_and(|it| it.members().get(*id).is_some_and(|it| it.witness)),
+            None => {
+                self.group.replica.get().is_some_and(|it| it.members().get(*id).is_some_and(|it| it.witness))
+            }
         };
         self.leader_now(known).filter(|id| !is_witness(id))
     }

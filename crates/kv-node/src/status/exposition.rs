@@ -35,7 +35,17 @@ impl StatusReporter {
         text.counter("kv_reads_total", "Requests of Redis clients in the ACL category @read.", reads);
         let is_leader = u64::from(status.role == Role::Leader);
         text.gauge("kv_raft_is_leader", "1 if this node leads.", is_leader);
-        text.gauge("kv_raft_is_witness", "1 if this node is a witness.", u8::from(self.group.config.is_witness));
+        text.gauge(
+            "kv_raft_is_witness",
+            "1 if this node is a witness.",
+            u8::from(self.group.config.is_witness),
+        );
+        let oldest_ms = self.group.store.changes().oldest_time().filter(|time| *time > 0);
+        text.gauge(
+            "kv_history_age_seconds",
+            "The age of the oldest change that this node keeps for CHANGES and watches.",
+            oldest_ms.map_or(0, |time| self.group.clock_ms().saturating_sub(time)) as f64 / 1000.0,
+        );
         let has_leader = u64::from(status.leader_id.is_some());
         text.gauge("kv_raft_has_leader", "1 if this node knows a leader.", has_leader);
         text.gauge(

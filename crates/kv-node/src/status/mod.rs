@@ -249,7 +249,8 @@ impl StatusReporter {
 
     /// The backups in the directory of this node. `None` if it writes none.
     fn backup_status(&self) -> Option<BackupStatus> {
-        if self.config.settings.backup_dir.is_none() || self.is_later_shard() || self.group.config.is_witness {
+        if self.config.settings.backup_dir.is_none() || self.is_later_shard() || self.group.config.is_witness
+        {
             return None;
         }
         Some(self.reported.backup.lock(|status| status.clone()))

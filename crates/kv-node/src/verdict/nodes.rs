@@ -96,9 +96,8 @@ fn disk(examination: &mut Examination<'_>, status: &FullStatus, vitals: Option<&
     let data_node = examination.shard.newest_data_node().and_then(|node| node.status.as_ref());
     let live_bytes = data_node.filter(|_| status.is_witness).unwrap_or(status).live_bytes;
     // A node refuses writes when a snapshot of its data no longer fits. This is the stage before.
-    let is_low = |it: &&Vitals| {
-        it.disk_total > 0 && it.disk_free < 2 * live_bytes + (it.disk_total / 10).min(1 << 30)
-    };
+    let is_low =
+        |it: &&Vitals| it.disk_total > 0 && it.disk_free < 2 * live_bytes + (it.disk_total / 10).min(1 << 30);
     if status.disk_full {
         let leads = examination.shard.leader() == Some(id);
         examination.add(Kind::DiskFull, leads, Some(id), &format!("the disk of node {id} is full"));

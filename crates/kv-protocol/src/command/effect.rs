@@ -60,6 +60,8 @@ pub enum Effect<B = Bytes> {
     Receipt { request_id: u64, answers: B },
     /// Names the connection that has made the entry and wants no invalidations for it. It is last.
     Author(u64),
+    /// Says that the removals of its entry are evictions, since version 10. It is last.
+    Evictions,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,6 +145,7 @@ impl<B: AsRef<[u8]>> Effect<B> {
                 Effect::Receipt { request_id, answers: to(answers) }
             }
             Effect::Author(author) => Effect::Author(author),
+            Effect::Evictions => Effect::Evictions,
         }
     }
 
@@ -234,6 +237,7 @@ impl<B: AsRef<[u8]>> Effect<B> {
                 out.push(13);
                 put_varint(out, *author);
             }
+            Effect::Evictions => out.push(15),
         }
     }
 }
@@ -336,6 +340,7 @@ impl<'a> EffectReader<'a> {
                 deadline: self.number()?,
                 reply: self.bytes("reply", MAX_VALUE_BYTES)?,
             },
+            15 => Effect::Evictions,
             tag => return Err(DecodeError::Tag { what: "effect", tag }),
         })
     }
@@ -412,6 +417,7 @@ mod tests {
             Effect::Receipt { request_id: 1 << 61, answers: key.clone() },
             Effect::Kept { request_id: 1 << 58, reply: key.clone(), deadline: 1 << 41 },
             Effect::Author(1 << 59),
+            Effect::Evictions,
             Effect::Remove { database: 5, key },
             Effect::Flush { database: 6 },
             Effect::Remember(Box::new(Remembered {

@@ -47,6 +47,9 @@ pub const FUNCTION: &str = "function";
 pub const SCRIPT: &str = "script";
 pub const EVALUATED: &str = "evaluated";
 pub const SETTING: &str = "setting";
+
+/// The setting that the first reader of `CHANGES` stores, so that all nodes keep their history.
+pub const READERS_SETTING: &str = "changes-readers";
 pub const REPLY: &str = "reply";
 pub const STAGED: &str = "staged";
 

@@ -87,6 +87,10 @@ pub const WAY_BACK_SINCE: u16 = 9;
 /// The first version that knows packs and idle shards in the archive.
 pub const PACKS_SINCE: u16 = 9;
 
+/// The first version that has `CHANGES` and `HOTKEYS`, and reads
+/// [`Effect::Evictions`](super::effect::Effect::Evictions).
+pub const CHANGES_SINCE: u16 = 10;
+
 /// The first version that can be a member beside a witness.
 pub const WITNESSES_SINCE: u16 = 10;
 

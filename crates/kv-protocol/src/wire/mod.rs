@@ -1,6 +1,7 @@
 //! The calling side of `proto/kv.proto`: how a clerk asks any node, and a follower the leader.
 //! `kvserver::service` has the serving side.
 
+pub mod hot_keys;
 pub mod login;
 pub mod programs;
 pub mod requests;

@@ -88,6 +88,16 @@ impl Rights {
         if scope.is_prefix { self.check_prefix(&scope.key) } else { self.check("get", [&scope.key]) }
     }
 
+    /// Checks a look at the hot keys. It shows only those that the user [may read](Rights::may_read).
+    pub fn check_hot_keys(&self) -> Result<(), String> {
+        self.check("hotkeys start", []).and_then(|()| self.check("hotkeys get", []))
+    }
+
+    /// Whether a pattern of the user lets it read a key.
+    pub fn may_read(&self, key: &[u8]) -> bool {
+        self.user.may_read(key)
+    }
+
     /// Checks a backup: it has all keys, and the users with the hashes of their passwords.
     pub fn check_backup(&self) -> Result<(), String> {
         self.check_prefix(b"").and_then(|()| self.check("acl list", []))

@@ -68,6 +68,7 @@ pub(crate) enum Note {
     Served { request_id: u64, reply: Bytes },
     Receipt { request_id: u64, answers: Range<usize> },
     Author(u64),
+    Evictions,
 }
 
 /// It is small, because a busy node's sets exceed the cache.

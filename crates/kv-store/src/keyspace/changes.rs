@@ -1,4 +1,4 @@
-//! The latest changes of keys, for watches.
+//! The history: the latest changes of keys, for watches and for `CHANGES`.
 //!
 //! ```text
 //!   the writer notes changes ──► Fresh ──► publish ──► batch, batch, batch ──► copies of some changes ──► a watch
@@ -14,11 +14,13 @@
 //! leader, as many as the limit allows. They are no part of the state.
 //!
 //! Watches cannot read the log, because it has effects such as patches, whose result depends on the
-//! state. So each change is copied once.
+//! state. So each change is copied once. Only watches get values, and only for database 0.
+
+mod listing;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Notified, Notify, Semaphore, Spin};
@@ -30,11 +32,13 @@ use super::change_set::{Changed, make_room};
 use super::page::HeldValue;
 use super::patched::{Patched, Replay};
 
+pub use listing::{Happening, KeyChange, Listing, Selection};
+
 /// Bytes of changes that are kept unless the node says otherwise.
 const DEFAULT_LIMIT: usize = 32 << 20;
 
-/// Redis clients cannot read the history. So until its first watch, a node whose limit was not
-/// raised keeps only this part of the size of its data, and at least [`MIN_UNWATCHED_BYTES`].
+/// Until the history has a reader, a node whose limit was not raised keeps only this part of the
+/// size of its data, and at least [`MIN_UNWATCHED_BYTES`].
 const UNWATCHED_SHARE: u64 = 16;
 const MIN_UNWATCHED_BYTES: usize = 2 << 20;
 /// Values from here on are shared with the store, not copied.
@@ -72,6 +76,7 @@ struct Record {
     /// The length of the value. For [`Kind::SetLarge`], the value's index in [`Batch::large`].
     value_bytes: u32,
     kind: Kind,
+    database: u8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,9 +84,9 @@ enum Kind {
     Set,
     /// The value is long or was patched, and stands in [`Batch::large`].
     SetLarge,
-    /// A collection. Its versions are not kept.
+    /// A collection, or a key of another database than 0. Its versions are not kept.
     Changed,
-    Removed,
+    Removed(Happening),
     AllRemoved,
 }
 
@@ -92,6 +97,10 @@ struct Batch {
     packed: Vec<u8>,
     large: Vec<Patched>,
     large_bytes: usize,
+    /// The time of the log when its first changes were published.
+    time: u64,
+    /// The positions of its records in the order of their keys, once a reader has needed them.
+    sorted: OnceLock<Vec<u32>>,
 }
 
 impl Batch {
@@ -111,20 +120,25 @@ impl Batch {
         self.records.last().map_or(0, |record| record.revision)
     }
 
+    #[inline]
+    fn key(&self, record: &Record) -> &[u8] {
+        &self.packed[record.start as usize..][..record.key_bytes as usize]
+    }
+
     #[inline(always)]
-    fn push(&mut self, revision: u64, kind: Kind, key: &[u8], deadline: u64, value: &[u8]) {
+    fn push(&mut self, revision: u64, kind: Kind, (database, key): (u8, &[u8]), deadline: u64, value: &[u8]) {
         let start = self.packed.len() as u32;
         let key_bytes = key.len() as u32;
         let value_bytes = value.len() as u32;
         self.packed.extend_from_slice(key);
         self.packed.extend_from_slice(value);
-        self.records.push(Record { revision, deadline, start, key_bytes, value_bytes, kind });
+        self.records.push(Record { revision, deadline, start, key_bytes, value_bytes, kind, database });
     }
 
     /// `bytes` is the memory of the value that no other one of the batch shares.
     #[inline(never)]
     fn push_large(&mut self, revision: u64, key: &[u8], deadline: u64, value: Patched, bytes: usize) {
-        self.push(revision, Kind::SetLarge, key, deadline, &[]);
+        self.push(revision, Kind::SetLarge, (0, key), deadline, &[]);
         if let Some(record) = self.records.last_mut() {
             record.value_bytes = self.large.len() as u32;
         }
@@ -137,6 +151,7 @@ impl Batch {
         let start = self.packed.len() as u32;
         let large = self.large.len() as u32;
         let first = self.records.len();
+        self.sorted.take();
         self.records.append(&mut later.records);
         for record in &mut self.records[first..] {
             record.start += start;
@@ -169,9 +184,8 @@ impl Batch {
         let mut seen = 0;
         let first = self.records.partition_point(|record| record.revision < cursor.revision);
         for record in &self.records[first..] {
-            let start = record.start as usize;
-            let key = &self.packed[start..start + record.key_bytes as usize];
-            if record.kind != Kind::AllRemoved && !scope.has(key) {
+            let key = self.key(record);
+            if record.database != 0 || record.kind != Kind::AllRemoved && !scope.has(key) {
                 continue;
             }
             if record.revision != revision {
@@ -211,7 +225,7 @@ impl Batch {
                 Event::Set { key, value: replay.string(&self.large[record.value_bytes as usize]), deadline }
             }
             Kind::Changed => Event::Changed { key },
-            Kind::Removed => Event::Removed { key },
+            Kind::Removed(_) => Event::Removed { key },
             Kind::AllRemoved => Event::AllRemoved,
         }
     }
@@ -245,23 +259,28 @@ impl Fresh {
     }
 
     #[inline(always)]
-    pub(crate) fn note_set(&mut self, revision: u64, key: &[u8], held: &HeldValue<'_>) {
+    pub(crate) fn note_set(&mut self, revision: u64, database: u8, key: &[u8], held: &HeldValue<'_>) {
+        if database != 0 {
+            return self.note_changed(revision, database, key);
+        }
         let is_short_string = held.kind.is_none() && held.value.len() < LARGE_BYTES;
         match held.datum.map(|datum| &datum.item.value) {
             Some(value) if !is_short_string && value.string_len().is_some() => {
                 self.batch.push_large(revision, key, held.deadline, Patched::whole(value), value.len())
             }
-            _ if held.kind.is_none() => self.batch.push(revision, Kind::Set, key, held.deadline, held.value),
-            _ => self.note_changed(revision, key),
+            _ if held.kind.is_none() => {
+                self.batch.push(revision, Kind::Set, (0, key), held.deadline, held.value)
+            }
+            _ => self.note_changed(revision, 0, key),
         }
     }
 
     /// Notes a version that the store does not get.
     #[inline(always)]
     pub(crate) fn note_skipped(&mut self, change: Changed<'_>) {
-        match change.patched() {
+        match change.patched().filter(|_| change.database() == 0) {
             Some((value, deadline)) => self.note_patched(change.index(), change.key(), deadline, value),
-            None => self.note_changed(change.index(), change.key()),
+            None => self.note_changed(change.index(), change.database(), change.key()),
         }
     }
 
@@ -272,16 +291,16 @@ impl Fresh {
         self.batch.push_large(revision, key, deadline, value, bytes);
     }
 
-    pub(crate) fn note_changed(&mut self, revision: u64, key: &[u8]) {
-        self.batch.push(revision, Kind::Changed, key, 0, &[]);
+    pub(crate) fn note_changed(&mut self, revision: u64, database: u8, key: &[u8]) {
+        self.batch.push(revision, Kind::Changed, (database, key), 0, &[]);
     }
 
-    pub(crate) fn note_removed(&mut self, revision: u64, key: &[u8]) {
-        self.batch.push(revision, Kind::Removed, key, 0, &[]);
+    pub(crate) fn note_removed(&mut self, revision: u64, database: u8, key: &[u8], how: Happening) {
+        self.batch.push(revision, Kind::Removed(how), (database, key), 0, &[]);
     }
 
-    pub(crate) fn note_all_removed(&mut self, revision: u64) {
-        self.batch.push(revision, Kind::AllRemoved, &[], 0, &[]);
+    pub(crate) fn note_all_removed(&mut self, revision: u64, database: u8) {
+        self.batch.push(revision, Kind::AllRemoved, (database, &[]), 0, &[]);
     }
 
     /// Called before each entry, because many of them may be applied at once: forgets the changes
@@ -380,7 +399,7 @@ impl Kept {
 
     /// Adds the changes of a publication: to the last batch, if that has at most `joined` bytes
     /// then and no reader looks at it. `batch` is empty afterwards.
-    fn add(&mut self, batch: &mut Batch, joined: usize) {
+    fn add(&mut self, batch: &mut Batch, joined: usize, time: u64) {
         let bytes = batch.filled_bytes();
         let is_short = bytes <= joined / 8;
         let may_join = is_short && self.was_short;
@@ -403,7 +422,7 @@ impl Kept {
             new
         };
         self.bytes += new.bytes();
-        self.batches.push_back(Arc::new(new));
+        self.batches.push_back(Arc::new(Batch { time, ..new }));
     }
 }
 
@@ -441,13 +460,29 @@ impl Changes {
         self.notify();
     }
 
+    /// Lets the history reach its limit from now on, because it has a reader.
+    pub(crate) fn keep_all(&self) {
+        self.was_watched.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the history has had a reader.
+    pub(crate) fn keeps_all(&self) -> bool {
+        self.was_watched.load(Ordering::Relaxed)
+    }
+
+    /// The time of the log at the oldest change; `None` if there is none.
+    pub fn oldest_time(&self) -> Option<u64> {
+        self.kept.lock(|kept| kept.batches.front().map(|batch| batch.time))
+    }
+
     /// Everything until entry `index` is applied, and `fresh` has the changes since the last call.
-    pub(crate) fn publish(&self, index: u64, fresh: &mut Fresh, data_bytes: u64) {
+    /// `time` is that of the log.
+    pub(crate) fn publish(&self, index: u64, fresh: &mut Fresh, data_bytes: u64, time: u64) {
         let lost = std::mem::take(&mut fresh.lost);
         fresh.runs.clear();
         let has_news = !fresh.batch.records.is_empty() || lost > 0 || !fresh.epochs.is_empty();
         let mut limit = self.limit();
-        if self.limit.load(Ordering::Relaxed) <= DEFAULT_LIMIT && !self.was_watched.load(Ordering::Relaxed) {
+        if self.limit.load(Ordering::Relaxed) <= DEFAULT_LIMIT && !self.keeps_all() {
             limit = limit.min(MIN_UNWATCHED_BYTES.max((data_bytes / UNWATCHED_SHARE) as usize));
         }
         let joined = JOINED_BYTES.min(limit / MIN_BATCHES);
@@ -463,7 +498,7 @@ impl Changes {
                 kept.oldest = lost + 1;
             }
             if !fresh.batch.records.is_empty() {
-                kept.add(&mut fresh.batch, joined);
+                kept.add(&mut fresh.batch, joined, time);
             }
             while kept.bytes > limit && kept.batches.len() > 1 {
                 let oldest = kept.batches.pop_front().expect("there are two");
@@ -497,6 +532,10 @@ impl Changes {
     pub fn relay(&self) -> usize {
         self.news.wait();
         self.wake_all();
+        self.readers()
+    }
+
+    fn readers(&self) -> usize {
         self.watches.load(Ordering::SeqCst)
     }
 
@@ -507,7 +546,7 @@ impl Changes {
 
     /// Begins a watch. `None` if there are `most` already.
     pub fn begin_watch(&self, most: usize) -> Option<Watching<'_>> {
-        self.was_watched.store(true, Ordering::Relaxed);
+        self.keep_all();
         let watching = Watching(self);
         // Dropped if it is one too many.
         (self.watches.fetch_add(1, Ordering::SeqCst) < most).then_some(watching)
@@ -552,17 +591,22 @@ impl Changes {
         scope: &Scope,
         bytes: usize,
     ) -> Result<(Vec<Change>, WatchCursor), Compacted> {
-        let (batch, next) = self.kept.lock(|kept| {
-            if cursor.revision < kept.oldest {
-                return Err(Compacted { oldest: kept.oldest });
-            }
-            let first = kept.batches.partition_point(|batch| batch.last_revision() < cursor.revision);
-            Ok((kept.batches.get(first).cloned(), kept.next))
-        })?;
+        let (batch, next) = self.batch_from(cursor.revision)?;
         match batch {
             Some(batch) => Ok(batch.read(cursor, scope, bytes)),
             None if next > cursor.revision => Ok((Vec::new(), WatchCursor::at(next))),
             None => Ok((Vec::new(), cursor)),
         }
+    }
+
+    /// Returns the first batch with changes from `revision` on, and [`Changes::end`].
+    fn batch_from(&self, revision: u64) -> Result<(Option<Arc<Batch>>, u64), Compacted> {
+        self.kept.lock(|kept| {
+            if revision < kept.oldest {
+                return Err(Compacted { oldest: kept.oldest });
+            }
+            let first = kept.batches.partition_point(|batch| batch.last_revision() < revision);
+            Ok((kept.batches.get(first).cloned(), kept.next))
+        })
     }
 }

@@ -113,7 +113,7 @@ pub mod write_batch;
 pub use kv_protocol::command::reserved::{self, RESERVED_DATABASE, USERS, is_hidden};
 
 pub use change_set::ChangeSet;
-pub use changes::{Compacted, WatchCursor};
+pub use changes::{Compacted, Happening, KeyChange, Listing, Selection, WatchCursor};
 pub use defragmentation::Defragmentation;
 pub use dump::{Dump, Totals};
 pub use effort::RestartTime;

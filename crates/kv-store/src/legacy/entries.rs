@@ -76,6 +76,7 @@ fn call(effect: Effect) -> Result<Call, Stop> {
         | Effect::Served { .. }
         | Effect::Kept { .. }
         | Effect::Receipt { .. }
+        | Effect::Evictions
         | Effect::Author(_) => {
             return Err(Stop::Version);
         }

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 use super::KvMachine;
 use super::garbage::Version;
+use crate::keyspace::Happening;
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::change_set::{Changed, EntryChanges, Note};
 use crate::keyspace::database::MAX_PREFETCHED_KEYS;
@@ -126,8 +127,10 @@ impl KvMachine {
     pub(super) fn store_changes(&mut self, storing: &mut Storing<'_>, entry: &EntryChanges) {
         let set = storing.set;
         let notes = if entry.notes.is_empty() { &[] } else { &set.notes[entry.notes.range()] };
-        if let Some(Note::Author(author)) = notes.last() {
-            self.author = self.store.receipts.connection(*author);
+        match notes.last() {
+            Some(Note::Author(author)) => self.author = self.store.receipts.connection(*author),
+            Some(Note::Evictions) => self.removal = Happening::Evicted,
+            _ => {}
         }
         for database in entry.emptied() {
             self.empty(entry.index, database);
@@ -233,6 +236,7 @@ impl KvMachine {
                 self.store.receipts.note(index, *request_id, set.answers(answers))
             }
             Note::Author(_) => {}
+            Note::Evictions => self.removal = Happening::Deleted,
         }
     }
 

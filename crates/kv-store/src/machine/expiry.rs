@@ -16,7 +16,7 @@ use super::share::share;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::table::PREFETCH_KEYS;
-use crate::keyspace::{Item, due, is_hidden};
+use crate::keyspace::{Happening, Item, due, is_hidden};
 
 /// Keys that one entry removes because they have expired. Part of the state machine: equal on every
 /// node.
@@ -66,7 +66,9 @@ impl KvMachine {
         let keys = Vec::from_iter(entries.iter().map(|entry| HashedKey::from(due::parts(entry).1)));
         keys.iter().for_each(|key| self.contents.departed.prefetch(database, key.bytes));
         self.contents.database(database).prefetch_hashes(keys.iter().map(|key| key.hash));
+        self.removal = Happening::Expired;
         keys.iter().for_each(|key| self.expire(index, database, *key));
+        self.removal = Happening::Deleted;
         keys.len()
     }
 

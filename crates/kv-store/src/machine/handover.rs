@@ -10,10 +10,12 @@
 
 use bytes::Bytes;
 use kv_protocol::slots::{Ownership, Phase, Slots, slot};
+use kv_protocol::turn;
 
 use super::KvMachine;
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::item::Item;
+use crate::keyspace::{Happening, due, is_hidden};
 
 #[derive(Debug, Default)]
 pub(super) struct Handover {
@@ -60,8 +62,34 @@ impl KvMachine {
             && written().is_some_and(|revision| revision <= gain.index)
     }
 
+    /// Notes in the history the keys of `slots` that are due until `time`, and not removed yet.
+    /// The target has dropped them silently, and the history of this shard ends with its slots.
+    fn note_due_in_history(&mut self, slots: &Slots, time: u64) {
+        for database in self.used.into_iter().filter(|_| self.store.changes().keeps_all()) {
+            let deadlines = &self.databases[usize::from(database)].deadlines;
+            let mut sizes = (0..).map(|doublings| 1024 << doublings);
+            let all =
+                sizes.find_map(|most| Some(deadlines.entries_until(time, most)).filter(|it| it.len() < most));
+            for key in turn::paced(all.iter().flatten().map(|entry| due::parts(entry).1)) {
+                let found =
+                    self.contents.database(database).read(key.into(), u64::MAX, |_, held| held.deadline);
+                match found.filter(|_| slots.contains(slot(key)) && !is_hidden(database, key)) {
+                    Some(deadline) if (1..=time).contains(&deadline) => {
+                        self.fresh.note_removed(self.index, database, key, Happening::Expired);
+                    }
+                    // Fields of a hash are due.
+                    Some(_) => self.fresh.note_changed(self.index, database, key),
+                    None => {}
+                }
+            }
+        }
+    }
+
     /// Follows a change of the ownership by the present entry.
     pub(super) fn follow_handover(&mut self, former: &Ownership, own: &Ownership) {
+        if let Some(frozen) = own.moving(Phase::Frozen).filter(|_| own.handover > former.handover) {
+            self.note_due_in_history(&frozen.slots, own.handover);
+        }
         let handover = &mut self.shard.handover;
         if let Some(gained) = own.moving(Phase::Owned)
             && own.gained != former.gained

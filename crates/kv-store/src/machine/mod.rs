@@ -53,7 +53,7 @@ use smallvec::SmallVec;
 
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::capture::Captured;
-use crate::keyspace::changes::Fresh;
+use crate::keyspace::changes::{Fresh, Happening};
 use crate::keyspace::contents::Contents;
 use crate::keyspace::database::Database;
 use crate::keyspace::database_set::DatabaseSet;
@@ -105,6 +105,8 @@ pub struct KvMachine {
     sweeps: Sweeps,
     /// What watches will get.
     fresh: Fresh,
+    /// Why keys are being removed, for the history.
+    removal: Happening,
     /// What the clients of this node will get, each with its entry.
     apply_events: Vec<(u64, ApplyEvent)>,
     /// The connection of this node that has made the present entry, see `Effect::Author`.
@@ -182,6 +184,7 @@ impl KvMachine {
             ended_keys: 0,
             sweeps: Sweeps::default(),
             fresh: Fresh::default(),
+            removal: Happening::Deleted,
             apply_events: Vec::new(),
             author: 0,
             has_changed_users: false,

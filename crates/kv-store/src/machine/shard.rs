@@ -13,7 +13,9 @@ use super::handover::Handover;
 use crate::keyspace::WriteBatch;
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::capture::Captured;
-use crate::keyspace::reserved::{self, MAP, OWNERSHIP, RESERVED_DATABASE, SETTING, SOURCE, is_shared};
+use crate::keyspace::reserved::{
+    self, MAP, OWNERSHIP, READERS_SETTING, RESERVED_DATABASE, SETTING, SOURCE, is_shared,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Shard {
@@ -87,7 +89,11 @@ impl KvMachine {
         if reserved::is_reply(RESERVED_DATABASE, key) {
             return;
         }
-        self.contents.may_have_settings.fetch_or(reserved::name(SETTING, key).is_some(), Ordering::Relaxed);
+        let setting = reserved::name(SETTING, key);
+        self.contents.may_have_settings.fetch_or(setting.is_some(), Ordering::Relaxed);
+        if setting == Some(READERS_SETTING.as_bytes()) {
+            self.store.changes().keep_all();
+        }
         self.shard.has_changed |= key == OWNERSHIP || key == MAP;
         self.contents.may_have_source.fetch_or(key == SOURCE, Ordering::Relaxed);
         self.store.apply_events.shared_changes.fetch_add(u64::from(is_shared(key)), Ordering::SeqCst);

@@ -48,8 +48,8 @@ impl KvMachine {
         let index = change.index();
         if change.is_removal() {
             self.note_removal(index, database, key, index - 1);
-        } else if database == 0 && !self.shard.is_foreign(key) {
-            self.fresh.note_changed(index, key);
+        } else if self.is_in_history(database, key) {
+            self.fresh.note_changed(index, database, key);
         }
         self.report_change(index, database, key);
         self.revision = index;

@@ -20,7 +20,7 @@ use crate::keyspace::item::Datum;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::{Held, HeldValue};
 use crate::keyspace::usage::Usage;
-use crate::keyspace::{Item, USERS, is_hidden};
+use crate::keyspace::{Happening, Item, USERS, is_hidden};
 
 impl KvMachine {
     /// Sets a key for an old entry or for expiry, which report nothing about its former value.
@@ -84,12 +84,13 @@ impl KvMachine {
     /// Sets a key. An entry sets a key at most once. Returns the deadline that it had.
     #[inline(always)]
     fn set(&mut self, index: u64, database: u8, key: HashedKey<'_>, value: HeldValue<'_>) -> u64 {
-        if database == 0 && !self.shard.is_foreign(key.bytes) {
-            if self.has_expired_keys(0) && self.expired(0, key).is_some_and(|old| old.has_expired(self.time))
+        if self.is_in_history(database, key.bytes) {
+            if self.has_expired_keys(database)
+                && self.expired(database, key).is_some_and(|old| old.has_expired(self.time))
             {
-                self.fresh.note_removed(index, key.bytes);
+                self.fresh.note_removed(index, database, key.bytes, Happening::Expired);
             }
-            self.fresh.note_set(index, key.bytes, &value);
+            self.fresh.note_set(index, database, key.bytes, &value);
         }
         if value.large().is_some_and(|large| large.masked_fields() > 0) {
             self.note_unpurged(database, key.bytes);
@@ -134,11 +135,17 @@ impl KvMachine {
         self.revision = index;
     }
 
+    /// Whether the readers of this shard's history learn of the changes of a key.
+    #[inline(always)]
+    pub(super) fn is_in_history(&self, database: u8, key: &[u8]) -> bool {
+        !is_hidden(database, key) && !self.shard.is_foreign(key)
+    }
+
     /// Notes for watches and for `WATCH` that a key is gone which entry `written` has set.
     #[inline(always)]
     pub(super) fn note_removal(&mut self, index: u64, database: u8, key: &[u8], written: u64) {
-        if database == 0 && !self.shard.is_foreign(key) {
-            self.fresh.note_removed(index, key);
+        if self.is_in_history(database, key) {
+            self.fresh.note_removed(index, database, key, self.removal);
         }
         // Nodes of the first release, whose logs have no time, do not have the table.
         if self.time > 0 {
@@ -185,7 +192,7 @@ impl KvMachine {
     /// Reports an edit whose result a later entry replaces before the publication.
     pub(super) fn skip_edit(&mut self, change: Changed<'_>) {
         let (index, database, key) = (change.index(), change.database(), change.key());
-        if database == 0 && !self.shard.is_foreign(key) {
+        if self.is_in_history(database, key) {
             self.fresh.note_skipped(change);
         }
         self.report_change(index, database, key);

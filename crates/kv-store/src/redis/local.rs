@@ -9,8 +9,12 @@ pub enum Local {
     Auth, Hello, Quit, Reset, Select, Http, Multi, Discard, Unwatch, Info, Monitor, Role, Time, Lastsave, Wait,
     MemoryStats, WaitAof, Save, Bgsave, RewriteAof, Shutdown, Replconf, Sync,
     Subscribe(Topic), Unsubscribe(Topic), Client(Client), Acl(Acl), Cluster(Cluster), Config(Config), Slowlog(Slowlog),
-    ReadOnly, Latency(Latency), Sentinel(Sentinel),
+    ReadOnly, Latency(Latency), Sentinel(Sentinel), Changes, HotKeys(HotKeys),
 }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub enum HotKeys { Get, Reset, Start, Stop }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[rustfmt::skip]

@@ -5,8 +5,7 @@ use super::spec::{ADMIN, Spec, missing};
 
 const COMMANDS: &str = "debug failover migrate pfdebug pfselftest replicaof restore-asking slaveof cluster|links \
     memory|malloc-stats client|capa client|import-source clusterscan increx script|show trimslots \
-    commandlog commandlog|get commandlog|len commandlog|reset \
-    hotkeys hotkeys|get hotkeys|reset hotkeys|start hotkeys|stop";
+    commandlog commandlog|get commandlog|len commandlog|reset";
 
 /// The types that the store lacks, with their commands.
 const TYPES: [(&str, &str); 2] = [

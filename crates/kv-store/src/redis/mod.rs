@@ -92,7 +92,7 @@ pub use evaluated::keep_scripts;
 pub use follow::is_from_source;
 pub use functions::NOT_FOUND as NO_LIBRARY;
 pub use keys::NO_SUCH_DATABASE;
-pub use local::{Acl, Client, Cluster, Config, Latency, Local, Sentinel, Slowlog};
+pub use local::{Acl, Client, Cluster, Config, HotKeys, Latency, Local, Sentinel, Slowlog};
 pub use number::parse_integer;
 pub use programs::{choose, name_of, name_of_program, run};
 pub use shards::is_between_shards;

@@ -1,6 +1,8 @@
 //! The commands about the node, its users and its cluster. `resp/local/` executes most of them.
 
-use super::local::{Acl, Cluster, Config, Latency, Local, Sentinel, Slowlog};
+use kv_protocol::command::since::CHANGES_SINCE;
+
+use super::local::{Acl, Cluster, Config, HotKeys, Latency, Local, Sentinel, Slowlog};
 use super::spec::*;
 use super::{Reply, Result, Words, ok, too_many_arguments};
 
@@ -18,6 +20,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let empty = |_: Words<'_>| Ok(Reply::Array(Vec::new()));
     let no_modules = |line| plain(line, |_| Err("ERR modules are not supported".into())).flags(FILES | UNLISTED);
     let latency = |line, variant| local(line, Local::Latency(variant)).flags(MANAGES);
+    let hot_keys = |line, variant| local(line, Local::HotKeys(variant)).flags(ADMIN | NOSCRIPT).since(CHANGES_SINCE);
     let server = family("server", "", 2, [
         local("info [section...]", Local::Info).flags(ALWAYS | DIAGNOSTIC).categories("dangerous")
             .doc("Reports the state of the node and its cluster.").differs("Has the fields that tools use, and a section `raft`. Resident memory and CPU time may be 100 ms old."),
@@ -76,6 +79,18 @@ pub(super) fn rows() -> Vec<Spec> {
         local("slowlog|get [count]", Local::Slowlog(Slowlog::Get)).flags(ADMIN | ALWAYS).doc("Returns the newest slow commands."),
         local("slowlog|len", Local::Slowlog(Slowlog::Len)).flags(ADMIN | ALWAYS).doc("Counts the slow commands."),
         local("slowlog|reset", Local::Slowlog(Slowlog::Reset)).flags(ADMIN | ALWAYS).doc("Empties the slow log."),
+
+        local("changes cursor [COUNT count] [BLOCK milliseconds] [MATCH pattern]", Local::Changes).flags(NOSCRIPT).since(CHANGES_SINCE)
+            .categories("keyspace read blocking")
+            .doc("Returns the next cursor, and the changes of keys after `cursor` in all databases and shards. `$` is the cursor of now."),
+
+        container("hotkeys").since(CHANGES_SINCE).doc("Finds the keys with the most requests or bytes.")
+            .differs("Covers the Redis clients of all nodes that answer. The CPU time of a key is estimated from its share of the requests."),
+        hot_keys("hotkeys|start [METRICS count metric...] [COUNT count] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot...]", HotKeys::Start)
+            .doc("Begins to count. METRICS is required, with CPU, NET or both."),
+        hot_keys("hotkeys|stop", HotKeys::Stop).doc("Ends the counting, and keeps the result."),
+        hot_keys("hotkeys|get", HotKeys::Get).doc("Returns the hottest keys that the user may read."),
+        hot_keys("hotkeys|reset", HotKeys::Reset).doc("Frees the result."),
 
         container("latency").doc("Shows how long the commands of this node's clients take.")
             .differs("The time includes the log and its fsync. The only event is `command`."),

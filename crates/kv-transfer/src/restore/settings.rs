@@ -24,7 +24,9 @@ pub(super) struct Settings {
 impl Settings {
     /// Takes a key that clients do not see, if it is a setting.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
-        let Some(name) = reserved::name(SETTING, key) else { return };
+        // The readers of another cluster have no cursor for this one.
+        let is_wanted = |name: &&[u8]| *name != reserved::READERS_SETTING.as_bytes();
+        let Some(name) = reserved::name(SETTING, key).filter(is_wanted) else { return };
         match Stored::decode(name, value) {
             Some(setting) => self.known.push(setting),
             None => {

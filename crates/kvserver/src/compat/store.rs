@@ -186,6 +186,10 @@ impl Pin {
 impl StateMachine for KvMachine {
     type Output = Outcome;
 
+    fn is_witness(&self) -> bool {
+        false
+    }
+
     fn durable_index(&self) -> Index {
         self.0.durable_index()
     }

@@ -15,6 +15,7 @@ use kv_config::{Config, Settings};
 use kv_listeners::api::{Cluster, Execute, Serve, Status};
 use kv_listeners::resp::lifecycle::Lifecycle;
 use kv_node::auth::users::{Admission, Auth};
+use kv_node::changes::ChangeFeed;
 use kv_node::forward::barrier::ReadBarrier;
 use kv_node::forward::clients::Clients;
 use kv_node::forward::dispatcher::Dispatcher;
@@ -35,7 +36,9 @@ use kv_node::topology::replica_sets::Topology;
 use kv_process::net::stream::Stream;
 use kv_protocol::command::since::USERS_SINCE;
 use kv_protocol::command::stop::OUT_OF_MEMORY;
-use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, Member, NodeStatus, Program, Refusal, Request};
+use kv_protocol::command::{
+    DatabaseCounts, Error, Health, KeyPage, Member, NodeStatus, Program, Refusal, Request,
+};
 use kv_protocol::slots::{FIRST_SHARD, ReplicaSet, Routes, ShardId, Slots};
 use kv_protocol::wire::programs::ProgramAnswer;
 use kv_protocol::wire::proto::{
@@ -72,6 +75,7 @@ pub(crate) struct Api {
     pub(super) reporter: Arc<StatusReporter>,
     pub(super) dashboard: Arc<Dashboard>,
     pub(super) changes: Arc<MemberChanges>,
+    pub(super) feed: Arc<ChangeFeed>,
     pub(super) stored_settings: Arc<StoredSettings>,
     pub(super) lifecycle: Arc<Lifecycle>,
 }
@@ -321,6 +325,10 @@ impl Cluster for Api {
 
     fn dashboard_history(&self) -> serde_json::Value {
         self.dashboard.history_json()
+    }
+
+    fn change_feed(&self) -> &ChangeFeed {
+        &self.feed
     }
 
     fn is_witness(&self) -> bool {

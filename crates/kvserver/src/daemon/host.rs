@@ -67,7 +67,11 @@ impl Host for NodeHost {
         tracing::info!(%id, data = %path.display(), "recovering");
         let begin = time::now();
         let replica = replica_config(&config.settings, id, config, path);
-        let machine = if self.group.config.is_witness { KvMachine::witness() } else { KvMachine::behind(store.clone()) };
+        let machine = if self.group.config.is_witness {
+            KvMachine::witness()
+        } else {
+            KvMachine::behind(store.clone())
+        };
         let prepared =
             Replica::prepare_showing(origin, replica, machine, self.disk(), self.group.loading.clone())?;
         let summary = store.summary();

@@ -66,6 +66,7 @@ use kv_listeners::resp::lifecycle::Lifecycle;
 use kv_listeners::resp::rdb_file::RdbFile;
 use kv_node::auth::certificates::Certificates;
 use kv_node::auth::users::{Auth, Exposure, load_password, load_secret};
+use kv_node::changes::{ChangeFeed, ChangeSource};
 use kv_node::drift::DriftCheck;
 use kv_node::error::{NodeError, no_traces};
 use kv_node::forward::barrier::ReadBarrier;
@@ -149,6 +150,7 @@ pub struct Node {
     api: Arc<NodeApi>,
     host: Arc<NodeHost>,
     raft: LateRaftService,
+    change_source: ChangeSource,
     peer_service: PeerService,
     shards_service: ShardsService,
     pub(crate) service: KvService,
@@ -319,6 +321,16 @@ impl Node {
 
         // What the listeners serve.
         let raft = LateRaftService::new(&roster);
+        let change_source = ChangeSource {
+            group: Arc::clone(&group),
+            barrier: Arc::clone(&barrier),
+            frame_bytes: settings.max_frame_bytes,
+        };
+        let feed = ChangeFeed {
+            source: change_source.clone(),
+            peers: Arc::clone(&peers),
+            topology: Arc::clone(&topology),
+        };
         let api = Box::new(Api {
             config: Arc::clone(&config),
             cross_slot: Arc::clone(&cross_slot),
@@ -341,6 +353,7 @@ impl Node {
             reporter: Arc::clone(&reporter),
             dashboard: Arc::clone(&dashboard),
             changes: Arc::clone(&changes),
+            feed: Arc::new(feed),
             stored_settings,
             lifecycle: Arc::clone(&lifecycle),
         });
@@ -421,6 +434,7 @@ impl Node {
             api: NodeApi::new(api.clone(), Some(api)),
             host,
             raft,
+            change_source,
             peer_service,
             shards_service,
             service,

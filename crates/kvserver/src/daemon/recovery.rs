@@ -37,13 +37,19 @@ impl Recovery {
     /// Reads the directory of node `id`, and applies all entries of its log in memory.
     ///
     /// # Errors
-    /// If the node runs, or its directory is empty or damaged.
+    /// If the node runs or is a witness, or its directory is empty or damaged.
     pub fn open(config: &Config, id: u64) -> Result<Recovery, RecoverError> {
         Recovery::open_on(Volume::REAL, config, id)
     }
 
     pub(crate) fn open_on(volume: Volume, config: &Config, id: u64) -> Result<Recovery, RecoverError> {
         config.nodes.get(&id).ok_or(RecoverError::UnknownNode(id))?;
+        if config.is_witness(id) {
+            return Err(RecoverError::Refused(format!(
+                "node {id} is a witness, and a recovery loads all data. On a machine with enough memory, remove \
+                 node{id}witness from the configuration file first"
+            )));
+        }
         let path = directory::path(&config.settings.data, NodeId(id));
         let replica = replica_config(&config.settings, NodeId(id), config, path);
         let directory = Recoverable::open(replica, KvMachine::new(), Arc::new(volume))?;

@@ -99,7 +99,10 @@ pub(super) fn start_on(
     let mut agent =
         Agent::open(Arc::clone(&node.host), has_data).map_err(|error| start_failure(&config, id, error))?;
 
-    let clients = ClientsService(resp.as_ref().map(|(handle, _)| handle.clone()));
+    let clients = ClientsService {
+        listener: resp.as_ref().map(|(handle, _)| handle.clone()),
+        auth: Arc::clone(&node.auth),
+    };
     let rpc = open_rpc(addresses.rpc, &node, clients, limits, tls.as_ref());
     let rpc = match rpc {
         Ok(handle) => handle,
@@ -129,7 +132,8 @@ pub(super) fn start_on(
         .detach();
     let consistency = Arc::clone(&node.consistency);
     let compare = move || consistency.compare_states();
-    let comparing = (!is_witness).then(|| kv_process::runtime::in_background("compare-states").spawn(compare));
+    let comparing =
+        (!is_witness).then(|| kv_process::runtime::in_background("compare-states").spawn(compare));
     let running = Running { node, agent, comparing, in_flight, resp, http, rpc };
     if let Err(error) = begun {
         let error = start_failure(&running.node.config, id, error);
@@ -161,6 +165,7 @@ fn open_rpc(
         .service(proto::KvClientsServer::new(clients))
         .service(proto::KvHistoryServer::new(HistoryService(Arc::clone(&node.dashboard))))
         .service(proto::KvStateServer::new(StateService(Arc::clone(&node.group))))
+        .service(node.change_source.clone())
         .service(DriftService(Arc::clone(&node.drift)))
         .service(ArchiveService { sharing: Arc::clone(&node.sharing), archiver: node.archiver.clone() })
         .service(proto::KvServer::new(node.service.clone()))

@@ -1,15 +1,38 @@
-//! `ClientsService`: answers what other nodes ask about the Redis clients of this node.
+//! `ClientsService`: answers what other nodes and `kvctl top` ask about the Redis clients of this
+//! node.
+
+use std::sync::Arc;
 
 use fiber_rpc::{CallContext, Dispatch, Status};
 use kv_listeners::resp::ServerHandle;
+use kv_node::auth::users::Auth;
+use kv_protocol::wire::hot_keys::TOP;
 use kv_protocol::wire::proto::{ClientsRequest, ClientsResponse, KvClients};
 
-/// A node without a Redis listener has no handle, and no clients.
-pub(crate) struct ClientsService(pub(crate) Option<ServerHandle>);
+use super::gate;
+
+pub(crate) struct ClientsService {
+    /// A node without a Redis listener has no handle, and no clients.
+    pub(crate) listener: Option<ServerHandle>,
+    pub(crate) auth: Arc<Auth>,
+}
 
 impl KvClients for ClientsService {
-    fn ask(&self, _: &CallContext, request: ClientsRequest) -> Result<ClientsResponse, Status> {
-        let Some(listener) = &self.0 else { return Ok(ClientsResponse::default()) };
+    fn ask(&self, cx: &CallContext, request: ClientsRequest) -> Result<ClientsResponse, Status> {
+        let rights = gate::rights(&self.auth, cx)?;
+        if request.words == [TOP] {
+            rights.iter().try_for_each(|rights| rights.check_hot_keys()).map_err(gate::denied)?;
+            let mut keys = self.listener.as_ref().map(ServerHandle::hot_keys).unwrap_or_default();
+            keys.retain(|(key, _)| rights.as_ref().is_none_or(|rights| rights.may_read(key)));
+            return Ok(ClientsResponse {
+                count: keys.len() as u64,
+                lines: serde_json::json!(keys).to_string(),
+            });
+        }
+        if rights.is_some() {
+            return Err(gate::denied("this method needs the cluster secret".to_owned()));
+        }
+        let Some(listener) = &self.listener else { return Ok(ClientsResponse::default()) };
         listener.answer_node(&request.words).map_err(Status::invalid_argument)
     }
 

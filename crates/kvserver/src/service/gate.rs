@@ -47,6 +47,7 @@ const FOR_USERS: &[(&str, &str, Needs)] = &[
     ("moon.kv.KvStream", "Execute", Needs::Arguments),
     ("moon.kv.KvProgram", "Run", Needs::Arguments),
     ("moon.kv.KvWatch", "Watch", Needs::Arguments),
+    ("moon.kv.KvClients", "Ask", Needs::Arguments),
     ("moon.kv.Kv", "Status", Needs::Password),
     ("moon.kv.KvHealth", "Report", Needs::Password),
     ("moon.kv.KvMembers", "List", Needs::Password),
@@ -62,8 +63,17 @@ const FOR_USERS: &[(&str, &str, Needs)] = &[
 
 /// The services that a witness serves, beside `Kv.Status` and those of other crates. It has no keys
 /// and no map of the shards, so it would answer the rest wrongly.
-const AT_WITNESSES: &[&str] =
-    &["KvLogin", "KvPeer", "KvMeeting", "KvLineage", "KvClock", "KvHistory", "KvDrift", "KvHealth", "KvMembers"];
+const AT_WITNESSES: &[&str] = &[
+    "KvLogin",
+    "KvPeer",
+    "KvMeeting",
+    "KvLineage",
+    "KvClock",
+    "KvHistory",
+    "KvDrift",
+    "KvHealth",
+    "KvMembers",
+];
 
 /// The first interceptor of the peer port. It counts and logs all refusals, also those of methods.
 pub(crate) struct Gate {

@@ -9,6 +9,7 @@ use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::sim::network;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
+use kv_protocol::wire::WITNESS;
 use kvserver::clerk::{Clerk, ClerkConfig};
 use kvserver::command::Role;
 use kvserver::internal::Config;
@@ -43,6 +44,8 @@ pub(crate) struct Layout {
     pub(crate) size: Size,
     /// The node whose zone is preferred. With one, the nodes are in three zones.
     pub(crate) preferred: Option<u64>,
+    /// The node of each shard that is a witness.
+    pub(crate) witness: Option<u64>,
     /// Further lines of the configuration files, separated by blanks. A tab stands for a blank.
     pub(crate) settings: String,
 }
@@ -58,6 +61,7 @@ impl Default for Layout {
             archives: false,
             size: Size::default(),
             preferred: None,
+            witness: None,
             settings: String::new(),
         }
     }
@@ -115,7 +119,8 @@ impl Cluster {
             assert_eq!(admin.call(&format!("ACL SETUSER {rules}")).text(), "OK");
         }
         for machine in self.machines() {
-            let is_locked = || machine.connect().call("PING").error_code() == Some("NOAUTH");
+            let is_locked =
+                || machine.is_witness() || machine.connect().call("PING").error_code() == Some("NOAUTH");
             within(SETTLE_TIME, || is_locked().then_some(()).ok_or(format!("{machine} needs no password")));
             machine.require_login();
         }
@@ -124,6 +129,7 @@ impl Cluster {
     fn new_machine(&self, shard: usize) -> Arc<Machine> {
         let id = self.machines().iter().filter(|other| other.shard == shard).count();
         let machine = Arc::new(Machine::new(shard, id as u64));
+        machine.set_witness(self.layout.witness == Some(machine.id));
         self.set_latency(&machine, &self.layout.latency);
         if self.machines().first().is_some_and(|first| first.needs_login()) {
             machine.require_login();
@@ -172,6 +178,9 @@ impl Cluster {
             let Machine { id, .. } = **peer;
             let host = self.host_of(peer);
             writeln!(text, "node{id}ip={host}\nnode{id}port={RPC_PORT}\nnode{id}resp={RESP_PORT}").unwrap();
+            if peer.is_witness() {
+                writeln!(text, "node{id}witness=on").unwrap();
+            }
             if self.layout.preferred.is_some() {
                 writeln!(text, "node{id}zone=zone{}", id % 3).unwrap();
             }
@@ -211,6 +220,11 @@ impl Cluster {
         self.machines().into_iter().filter(|machine| machine.shard == shard && machine.is_member()).collect()
     }
 
+    /// The members that serve clients.
+    pub(crate) fn data_members(&self, shard: usize) -> Vec<Arc<Machine>> {
+        self.members(shard).into_iter().filter(|machine| !machine.is_witness()).collect()
+    }
+
     pub(crate) fn peer_ports(&self, shard: usize) -> Vec<std::net::SocketAddr> {
         self.members(shard).iter().map(|machine| machine.rpc_address()).collect()
     }
@@ -222,19 +236,21 @@ impl Cluster {
         leaders.max_by_key(|(status, _)| status.term).map(|(_, machine)| machine)
     }
 
-    /// Waits for such a node.
+    /// Waits for such a node that is no witness.
     #[track_caller]
     pub(crate) fn leader(&self, shard: usize) -> Arc<Machine> {
         within(self.settle_time(), || {
-            self.current_leader(shard).ok_or(format!("shard {shard} has no leader"))
+            self.current_leader(shard)
+                .filter(|it| !it.is_witness())
+                .ok_or(format!("shard {shard} has no leader"))
         })
     }
 
-    /// The other members.
+    /// The other members that are no witnesses.
     #[track_caller]
     pub(crate) fn followers(&self, shard: usize) -> Vec<Arc<Machine>> {
         let leader = self.leader(shard);
-        self.members(shard).into_iter().filter(|machine| machine.id != leader.id).collect()
+        self.data_members(shard).into_iter().filter(|machine| machine.id != leader.id).collect()
     }
 
     /// Waits until all members are ready and vote.
@@ -293,6 +309,29 @@ impl Cluster {
         machine
     }
 
+    /// As [`Self::add_member`], for a witness.
+    pub(crate) fn add_witness(&self, shard: usize) -> Arc<Machine> {
+        let machine = self.new_machine(shard);
+        machine.set_witness(true);
+        machine.set_member(false);
+        self.boot(&machine);
+        self.change_member(MemberChange::Add, &machine);
+        machine
+    }
+
+    /// Restarts a member as a witness or as a data node, and waits until the leader records that.
+    pub(crate) fn convert(&self, machine: &Machine, is_witness: bool) {
+        machine.stop();
+        machine.set_witness(is_witness);
+        self.boot(machine);
+        within(self.settle_time(), || {
+            let members = self.clerk(machine.shard).members().map_err(|error| error.to_string())?;
+            let is_recorded = members.iter().any(|it| it.id == machine.id && it.is_witness() == is_witness);
+            is_recorded.then_some(()).ok_or(format!("{machine} has not changed its kind: {members:?}"))
+        });
+        self.await_health();
+    }
+
     /// Starts a node on a new machine, which waits to be added.
     pub(crate) fn start_newcomer(&self, shard: usize) -> Arc<Machine> {
         let machine = self.new_machine(shard);
@@ -307,12 +346,12 @@ impl Cluster {
         let member = MemberEntry {
             id: machine.id,
             rpc: format!("{host}:{RPC_PORT}"),
-            resp: format!("{host}:{RESP_PORT}"),
+            resp: if machine.is_witness() { WITNESS.to_owned() } else { format!("{host}:{RESP_PORT}") },
             votes: true,
             ..MemberEntry::default()
         };
-        // With zones, the change may cost the tolerance for the loss of one.
-        let force = self.layout.preferred.is_some();
+        // The change may cost the tolerance for the loss of a zone, or of a data node.
+        let force = self.layout.preferred.is_some() || self.layout.witness.is_some();
         let request =
             ChangeMemberRequest { change: change.into(), member: Some(member), force, ..Default::default() };
         let votes = (change != MemberChange::Remove).then_some(change != MemberChange::Demote);
@@ -377,6 +416,6 @@ impl Cluster {
     }
 
     fn shards_client(&self, shard: usize) -> KvShardsClient<Channel> {
-        KvShardsClient::new(Channel::new(pick(&self.peer_ports(shard)), ChannelConfig::lan()))
+        KvShardsClient::new(Channel::new(pick(&self.data_members(shard)).rpc_address(), ChannelConfig::lan()))
     }
 }

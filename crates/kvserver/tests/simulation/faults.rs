@@ -19,7 +19,7 @@ use crate::draw::{below, millis, one_in, pause, pick};
 use crate::machine::Machine;
 use crate::run::{Run, TAGS};
 use crate::simulate::{concurrently, within};
-use crate::{invariants, trace, traffic};
+use crate::{invariants, trace, traffic, witnesses};
 
 /// No fault begins later than this after the first.
 const FAULT_TIME: Duration = Duration::from_secs(8);
@@ -77,9 +77,9 @@ pub(crate) const FAULTS: [Fault; 28] = [
     fault("priority", |cluster, machine| drop(cluster.set_priority(machine, pick(&[-5, 0, 10, 100])))),
     fault("drift", |_, machine| machine.host.set_drift(pick(&[-10_000, 10_000]))),
     alone("date-jump", jump_date),
-    Fault { begins: Begins::AloneOnShard, ..fault("failover", fail_leader) },
-    Fault { begins: Begins::AloneOnShard, ..fault("outage", cut_all_power) },
-    Fault { begins: Begins::AloneOnShard, ..fault("return-to-power", depose_and_reinstate) },
+    on_shard("failover", fail_leader),
+    on_shard("outage", cut_all_power),
+    on_shard("return-to-power", depose_and_reinstate),
     Fault { begins: Begins::AloneOnLeader, ..fault("wrong-mtu", write_through_short_packets) },
     alone("replaced-disk", replace_disk),
     alone("learner", demote),
@@ -92,6 +92,10 @@ const fn fault(name: &'static str, inject: fn(&Cluster, &Machine)) -> Fault {
 
 const fn alone(name: &'static str, inject: fn(&Cluster, &Machine)) -> Fault {
     Fault { name, begins: Begins::Alone, inject }
+}
+
+pub(crate) const fn on_shard(name: &'static str, inject: fn(&Cluster, &Machine)) -> Fault {
+    Fault { name, begins: Begins::AloneOnShard, inject }
 }
 
 /// For each machine that a fault has hit: when that was repaired.
@@ -126,11 +130,11 @@ pub(crate) fn inject(run: &Run) {
             kinds.push(fault("lost-object", |cluster, _| cluster.archive().harm()));
         }
     }
+    if cluster.layout.witness.is_some() {
+        kinds.extend([witnesses::ONLY_COPY, pick(&[witnesses::ONLY_COPY, witnesses::CONVERSION])]);
+    }
     if cluster.layout.uses_names {
-        kinds.push(Fault {
-            begins: Begins::AloneOnShard,
-            ..fault("slow-lookups", crate::slow_lookups::inject)
-        });
+        kinds.push(on_shard("slow-lookups", crate::slow_lookups::inject));
     }
     let end = trace::now() + FAULT_TIME;
     let turn = RwLock::new(());
@@ -275,7 +279,7 @@ fn harm_links(cluster: &Cluster, machine: &Machine, harm: impl FnOnce(&Cluster, 
 /// gets writes that need long ones, whatever the workloads are.
 fn write_through_short_packets(cluster: &Cluster, machine: &Machine) {
     defects::pass_short_packets(cluster, machine, pick(&DIRECTIONS));
-    let mut others = cluster.members(machine.shard);
+    let mut others = cluster.data_members(machine.shard);
     others.retain(|other| other.id != machine.id);
     let request = format!("PUBLISH long {}", "x".repeat(2000));
     let end = trace::now() + millis(12_000..16_000);
@@ -340,14 +344,14 @@ fn jump_date(_: &Cluster, machine: &Machine) {
 /// Takes the leader out, and checks that the other nodes soon serve again.
 fn fail_leader(cluster: &Cluster, machine: &Machine) {
     let leader = cluster.leader(machine.shard);
-    let witness = pick(&cluster.followers(machine.shard));
+    let follower = pick(&cluster.followers(machine.shard));
     match below(4) {
         0 => leader.crash(),
         1 => leader.freeze(),
         2 => leader.disk().set_hanging(true),
         _ => cluster.isolate(&leader),
     }
-    invariants::check_failover(&witness);
+    invariants::check_failover(&follower);
     leader.crash();
     cluster.reconnect(&leader);
     cluster.boot(&leader);
@@ -403,7 +407,10 @@ fn demote(cluster: &Cluster, machine: &Machine) {
 
 /// The removed node runs until the end, and clients keep using it.
 fn replace_member(cluster: &Cluster, machine: &Machine) {
-    cluster.add_member(machine.shard);
+    match machine.is_witness() {
+        true => cluster.add_witness(machine.shard),
+        false => cluster.add_member(machine.shard),
+    };
     cluster.change_member(MemberChange::Remove, machine);
     last();
 }

@@ -35,7 +35,7 @@ const CLIENT_GAUGES: [&str; 15] = [
 /// Checks that a healthy cluster forgets the Sentinel clients that have left.
 #[allow(dead_code, reason = "two test programs share the module")]
 pub(crate) fn check_sentinel_mark(cluster: &Cluster) {
-    for member in (0..cluster.layout.shards).flat_map(|shard| cluster.members(shard)) {
+    for member in (0..cluster.layout.shards).flat_map(|shard| cluster.data_members(shard)) {
         within(SETTLE_TIME, || {
             let is_over = member.connect().call("INFO clients").text().contains("sentinel_clients_present:0");
             is_over.then_some(()).ok_or(format!("{member} still reports Sentinel clients"))
@@ -54,10 +54,13 @@ pub(crate) fn check_idle(cluster: &Cluster) {
             let is_level = states.iter().all(|(index, _)| *index == states[0].0);
             if is_level { Ok(states) } else { Err(format!("a member of shard {shard} lags: {states:?}")) }
         });
-        assert!(states.iter().all(|state| *state == states[0]), "shard {shard} has the states {states:?}");
+        // A witness has no hash.
+        let hashes = Vec::from_iter(states.iter().map(|(_, hash)| hash).filter(|hash| !hash.is_empty()));
+        assert_eq!(hashes.len(), cluster.data_members(shard).len());
+        assert!(hashes.iter().all(|hash| *hash == hashes[0]), "shard {shard} has the states {states:?}");
     }
     time::sleep(LEASE_TIME);
-    for machine in cluster.machines() {
+    for machine in cluster.machines().iter().filter(|machine| !machine.is_witness()) {
         within(SETTLE_TIME, || {
             if has_old_pin(&machine.node().unwrap()) {
                 return Err(format!("{machine} keeps an old revision"));

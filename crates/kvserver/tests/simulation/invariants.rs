@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::internal::sim::{serves, slot, state_hashes};
+use kvserver::internal::sim::{has_keys, serves, slot, state_hashes};
 
 use crate::cluster::Cluster;
 use crate::machine::Machine;
@@ -33,6 +33,10 @@ pub(crate) fn observe(run: &Run) {
                 is_known[machine.shard] = false;
                 continue;
             };
+            if machine.is_witness() {
+                assert!(!has_keys(&node), "the witness {machine} has loaded keys");
+                continue;
+            }
             for (index, hash) in state_hashes(&node) {
                 let first = *hashes.entry((machine.shard, index)).or_insert(hash);
                 assert_eq!(hash, first, "the state of {machine} differs at index {index}");
@@ -54,21 +58,22 @@ pub(crate) fn observe(run: &Run) {
 
 /// Whether a shard has a leader that has applied its whole log, and no node has a higher term.
 fn has_applied_all(cluster: &Cluster, shard: usize) -> bool {
-    let Some(leader) = cluster.current_leader(shard).and_then(|it| it.status()) else { return false };
+    let leader = cluster.current_leader(shard).filter(|it| !it.is_witness());
+    let Some(leader) = leader.and_then(|it| it.status()) else { return false };
     let is_latest =
         cluster.members(shard).iter().filter_map(|it| it.status()).all(|it| it.term <= leader.term);
     is_latest && leader.applied_index == leader.last_log_index
 }
 
 /// Checks that a healthy node takes writes soon after its leader has failed.
-pub(crate) fn check_failover(witness: &Arc<Machine>) {
+pub(crate) fn check_failover(node: &Arc<Machine>) {
     let failed = trace::now();
-    let mut client = witness.connect();
+    let mut client = node.connect();
     within(FAILOVER_TIME, || {
         // It is a write in the log of the node's own shard, wherever the slots are.
         let reply = client.call("PUBLISH failover now");
-        reply.error_code().map_or(Ok(()), |_| Err(format!("{witness} answers {reply:?}")))
+        reply.error_code().map_or(Ok(()), |_| Err(format!("{node} answers {reply:?}")))
     });
     let took = trace::now() - failed;
-    assert!(took <= FAILOVER_TIME, "the failover took {took:?} for a client of {witness}");
+    assert!(took <= FAILOVER_TIME, "the failover took {took:?} for a client of {node}");
 }

@@ -27,6 +27,7 @@ pub(crate) struct Machine {
     disk: Spin<SimDisk>,
     life: Spin<Arc<Life>>,
     is_member: Spin<bool>,
+    is_witness: Spin<bool>,
     needs_login: Spin<bool>,
 }
 
@@ -117,6 +118,7 @@ impl Machine {
             disk: Spin::new(SimDisk::new(random_u64())),
             life: Spin::default(),
             is_member: Spin::new(true),
+            is_witness: Spin::default(),
             needs_login: Spin::default(),
         };
         machine.life().die();
@@ -216,6 +218,15 @@ impl Machine {
 
     pub(crate) fn set_member(&self, new: bool) {
         self.is_member.lock(|is_member| *is_member = new);
+    }
+
+    /// Whether the configuration files make it a witness. A change needs a restart.
+    pub(crate) fn is_witness(&self) -> bool {
+        self.is_witness.lock(|is_witness| *is_witness)
+    }
+
+    pub(crate) fn set_witness(&self, new: bool) {
+        self.is_witness.lock(|is_witness| *is_witness = new);
     }
 
     /// Whether its cluster has passwords.

@@ -53,6 +53,7 @@ mod slow_lookups;
 mod trace;
 mod traffic;
 mod turns;
+mod witnesses;
 mod workloads;
 
 /// The allocator of the program `kvserver`.

@@ -45,7 +45,7 @@ pub(crate) fn demand(run: &Run) {
         let asks_for_verdicts = one_in(4);
         while run.is_on() {
             match run.cluster.machines().get(index).filter(|it| it.is_member()).and_then(Client::connect) {
-                Some(client) => Witness::new(run, client, asks_for_verdicts).watch(),
+                Some(client) => Probe::new(run, client, asks_for_verdicts).watch(),
                 None => time::sleep(PERIOD),
             }
         }
@@ -64,7 +64,7 @@ impl Streak {
 }
 
 /// The client at one process of a node.
-struct Witness<'a> {
+struct Probe<'a> {
     run: &'a Run,
     machine: Arc<Machine>,
     client: Client,
@@ -82,9 +82,9 @@ struct Witness<'a> {
     false_unavailable: Streak,
 }
 
-impl<'a> Witness<'a> {
-    fn new(run: &'a Run, client: Client, asks_for_verdicts: bool) -> Witness<'a> {
-        Witness {
+impl<'a> Probe<'a> {
+    fn new(run: &'a Run, client: Client, asks_for_verdicts: bool) -> Probe<'a> {
+        Probe {
             run,
             machine: Arc::clone(&client.machine),
             client,
@@ -120,9 +120,9 @@ impl<'a> Witness<'a> {
             // The first has no effect, so the log stays silent. The second is a write in the log of
             // the node's own shard, wherever the slots are.
             if self.run.is_silent() && self.run.cluster.layout.shards == 1 && self.subscriber.is_none() {
-                self.client.send("SET witness absent XX");
+                self.client.send("SET probe absent XX");
             } else {
-                self.client.send(&format!("PUBLISH witness-{} {}", self.machine, trace::now().as_millis()));
+                self.client.send(&format!("PUBLISH probe-{} {}", self.machine, trace::now().as_millis()));
             }
         }
         let reply = self.client.receive(PERIOD);
@@ -142,7 +142,7 @@ impl<'a> Witness<'a> {
         self.subscriber.take_if(|_| !is_needed);
         if is_needed && self.subscriber.is_none() {
             self.subscriber = Client::connect(&self.machine);
-            self.subscriber.iter_mut().for_each(|it| it.send(&format!("SUBSCRIBE witness-{}", self.machine)));
+            self.subscriber.iter_mut().for_each(|it| it.send(&format!("SUBSCRIBE probe-{}", self.machine)));
         }
         while let Some(subscriber) = &mut self.subscriber {
             match subscriber.receive(Duration::ZERO) {

@@ -40,6 +40,9 @@ const ARCHIVE_PERIOD: u64 = 4;
 /// The period, in seeds, of runs that have only the [`mishaps`] of an archive.
 const MISHAP_PERIOD: u64 = 12;
 
+/// The period, in seeds, of runs whose shards have a witness.
+const WITNESS_PERIOD: u64 = 3;
+
 /// Whether the ports have one identity each, for one seed after the other.
 const STRICT_PORTS: [bool; 5] = [true, false, true, true, false];
 
@@ -180,6 +183,9 @@ fn start(seed: u64, archives: bool, size: Size) -> Run {
     if has_strict_ports {
         settings.push("strict_ports=on sentinel_port_offset=100 replica_port_offset=200".to_owned());
     }
+    let preferred = one_in(3).then(|| below(3) as u64);
+    // The preferred zone needs a data node.
+    let witness = (preferred.unwrap_or(below(3) as u64) + 1 + below(2) as u64) % 3;
     let layout = Layout {
         shards,
         nodes: if one_in(12) { 5 } else { nodes },
@@ -187,10 +193,12 @@ fn start(seed: u64, archives: bool, size: Size) -> Run {
         uses_names: one_in(4),
         archives,
         size,
-        preferred: one_in(3).then(|| below(3) as u64),
+        preferred,
+        witness: (seed % WITNESS_PERIOD == 2).then_some(witness),
         settings: settings.join(" "),
     };
     tracing::info!(?layout, "a run starts");
+    layout.witness.inspect(|_| tracing::info!("a run has a witness"));
     let cluster = Cluster::start(layout);
     for (index, tag) in TAGS.iter().enumerate().filter(|(index, _)| index % shards > 0) {
         within(SETTLE_TIME, || cluster.move_slot(tag, index % shards));

@@ -36,24 +36,24 @@ fn restart_and_fail_over(cluster: &Cluster, shard: usize, lookup_time: Duration)
     let members = cluster.members(shard);
     members.iter().for_each(|member| member.crash());
     members.iter().for_each(|member| cluster.boot(member));
-    let witness = pick(&members);
+    let node = pick(&cluster.data_members(shard));
     let limit = lookup_time + START_TIME + cluster.layout.size.longest * 4;
     let began = time::now();
     within(limit, || {
-        let mut client = Client::connect(&witness).ok_or(format!("{witness} does not listen"))?;
+        let mut client = Client::connect(&node).ok_or(format!("{node} does not listen"))?;
         client.send("PUBLISH lookups slow");
         // A node that does not know its users yet postpones the login.
-        let reply = client.receive(limit).map_err(|silence| format!("{witness}: {silence:?}"))?;
-        reply.error_code().map_or(Ok(()), |_| Err(format!("{witness} answers {reply:?}")))
+        let reply = client.receive(limit).map_err(|silence| format!("{node}: {silence:?}"))?;
+        reply.error_code().map_or(Ok(()), |_| Err(format!("{node} answers {reply:?}")))
     });
     let took = time::now() - began;
     assert!(took <= limit, "with lookups of {lookup_time:?}, the restart took {took:?}");
 
     cluster.await_health();
     let leader = cluster.leader(shard);
-    let witness = pick(&cluster.followers(shard));
+    let node = pick(&cluster.followers(shard));
     leader.kill();
-    invariants::check_failover(&witness);
+    invariants::check_failover(&node);
     cluster.boot(&leader);
     cluster.await_health();
 }

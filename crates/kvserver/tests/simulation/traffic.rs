@@ -29,7 +29,7 @@ pub(crate) fn burst(cluster: &Cluster, victim: &Arc<Machine>) {
         pause(0..10);
     }
     pause(500..1500);
-    let mut others = cluster.members(victim.shard);
+    let mut others = cluster.data_members(victim.shard);
     others.retain(|other| other.id != victim.id);
     let Some(mut client) = Client::connect(&pick(&others)) else { return };
     let request = format!("PUBLISH burst {}", "x".repeat(40_000));

@@ -1,4 +1,4 @@
-//! After the faults, every voter leads in turn, and serves a client at each node: a write, a write
+//! After the faults, every data voter leads in turn, and serves a client at each node: a write, a write
 //! without an effect, a read, a blocking pop and a subscription. Each counts the subscribers of the
 //! leader before it.
 
@@ -20,7 +20,7 @@ const BLOCK_TIME: Duration = Duration::from_millis(200);
 /// The keys have one of `tags`. A shard that serves none of them is tried with messages alone.
 pub(crate) fn take_turns(cluster: &Cluster, tags: &[&str]) {
     concurrently(cluster.layout.shards, |shard| {
-        for voter in cluster.members(shard) {
+        for voter in cluster.data_members(shard) {
             within(SETTLE_TIME, || take_turn(cluster, &voter, tags));
         }
     });
@@ -33,7 +33,7 @@ pub(crate) fn take_turns(cluster: &Cluster, tags: &[&str]) {
 /// Fails if the voter does not lead from beginning to end, as beside one of a higher priority.
 /// Panics if a client is not served.
 fn take_turn(cluster: &Cluster, voter: &Arc<Machine>, tags: &[&str]) -> Result<(), String> {
-    let members = cluster.members(voter.shard);
+    let members = cluster.data_members(voter.shard);
     let channel = format!("before-{voter}-{}", trace::now().as_micros());
     let mut subscribers = Vec::from_iter(members.iter().map(Machine::connect));
     subscribers.iter_mut().for_each(|client| drop(served(client, &format!("SUBSCRIBE {channel}"))));

@@ -426,7 +426,9 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         if self.shared.wanted_snapshot.load(Ordering::Relaxed) <= newest {
             self.is_missing.store(false, Ordering::SeqCst);
             self.begin_snapshot();
-            self.shared.wanted_snapshot.store(witness::wanted_entry(newest, self.last.index), Ordering::Relaxed);
+            self.shared
+                .wanted_snapshot
+                .store(witness::wanted_entry(newest, self.last.index), Ordering::Relaxed);
         }
     }
 

@@ -248,7 +248,11 @@ impl<S: StateMachine> Replica<S> {
     /// # Errors
     /// A read may always be retried.
     pub fn read_barrier(&self, deadline: Instant) -> Result<Index, ReadError> {
-        if self.forwards && !self.is_witness() { self.read_anywhere(deadline) } else { self.read_here(deadline) }
+        if self.forwards && !self.is_witness() {
+            self.read_anywhere(deadline)
+        } else {
+            self.read_here(deadline)
+        }
     }
 
     pub(super) fn read_here(&self, deadline: Instant) -> Result<Index, ReadError> {

@@ -218,7 +218,9 @@ impl<D: Disk, O: Send + 'static> SnapshotFiles for Receiving<D, O> {
                 }
             }
             Ok((ack, _)) => {
-                if let SnapshotAck::Wanted { offset } = ack && !is_fetched {
+                if let SnapshotAck::Wanted { offset } = ack
+                    && !is_fetched
+                {
                     self.shared.progress.note_received(index, offset, total);
                 }
                 ack

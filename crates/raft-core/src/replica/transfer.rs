@@ -130,7 +130,9 @@ impl<D: Disk> Transfer<D> {
     pub(super) fn run(self) -> TransferEnd {
         match self.stream() {
             Ok(meta) => {
-                tracing::info!(to = %self.to, index = meta.last.index, "sent a snapshot");
+                let whose =
+                    if self.shared.is_witness { "the snapshot of this witness" } else { "a snapshot" };
+                tracing::info!(to = %self.to, index = meta.last.index, "sent {whose}");
                 self.shared.snapshots_sent.fetch_add(1, Ordering::Relaxed);
                 self.shared.snapshot_failures.lock(|failures| failures.send.remove(&self.to));
                 TransferEnd { sent: Some(meta), part: None, damaged: None }

@@ -150,7 +150,7 @@ impl ClientConnection<'_> {
         if !matches!(next, Next::Send) {
             self.session.note_leaders_reply();
         }
-        if matches!(next, Next::Block(..) | Next::Subscribe(..))
+        if matches!(next, Next::Block(..) | Next::Changes(_) | Next::Subscribe(..))
             && let Some(error) = self.session.pipeline.failure()
         {
             self.output.error(&self.error_line(words, error));
@@ -165,6 +165,7 @@ impl ClientConnection<'_> {
             Next::Replicate => self.replicate(words),
             Next::Watch(spec) => self.counted(spec, words, |it| it.watch(words)),
             Next::Block(spec, timeout) => self.block(spec, words, timeout),
+            Next::Changes(spec) => self.changes(spec, words),
             Next::Subscribe(spec, topic) => self.counted(spec, words, |it| it.subscribe(spec, topic, words)),
             Next::Unsubscribe(spec, topic) => {
                 self.counted(spec, words, |it| it.unsubscribe(spec, topic, words))
@@ -201,6 +202,7 @@ impl ClientConnection<'_> {
         let saves = is(b"save") || is(b"bgsave") || is(b"shutdown");
         let changes_login = is(b"auth") || is(b"hello") || is(b"reset");
         asks_cluster
+            || is(b"hotkeys")
             || saves
             || changes_login
             || is(b"readonly")
@@ -336,6 +338,7 @@ impl ClientConnection<'_> {
         if self.server.statistics.may_be_slow(took.nanos) {
             self.note_slow(batch, planned, [start, end], took);
         }
+        self.server.hot_keys.note(self.connection.id, programs, answers);
         let sent = self.encode(batch, planned, answers, took);
         if has_parts {
             answers.iter_mut().flatten().for_each(Reply::release);

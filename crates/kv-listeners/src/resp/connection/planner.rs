@@ -52,6 +52,7 @@ pub(super) enum Next {
     Send,
     /// What is planned is executed, then this request.
     Block(&'static Spec, Duration),
+    Changes(&'static Spec),
     Subscribe(&'static Spec, Topic),
     Unsubscribe(&'static Spec, Topic),
     Replicate,
@@ -252,6 +253,7 @@ impl ClientConnection<'_> {
             Run::Local(Local::Subscribe(topic)) => return Next::Subscribe(spec, topic),
             Run::Local(Local::Unsubscribe(topic)) => return Next::Unsubscribe(spec, topic),
             Run::Local(Local::Sync) => return Next::Replicate,
+            Run::Local(Local::Changes) => return Next::Changes(spec),
             Run::Local(_) | Run::Plain(_) => {
                 let server = self.server;
                 let connection = self.connection;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Notify;
 use fiber_runtime::{FiberBuilder, JoinHandle, select, time};
@@ -16,7 +16,7 @@ use kv_process::runtime::has_stack_for_helper;
 use kv_protocol::command::{Call, Program, Reply};
 use kv_protocol::slots;
 use kv_store::redis::{self, CROSS_SLOT, Route, Run, Spec, blocking};
-use kv_values::budget::{Charge, Part};
+use kv_values::budget::{Account, Charge, Part};
 
 use super::{BATCH_BYTES, ClientConnection, Disconnected, MAX_READ, MIN_READ};
 use crate::resp::decode::{Arguments, Batch};
@@ -38,12 +38,32 @@ const PILED_UP_TIME: Duration = Duration::from_millis(250);
 
 /// Reads on while a client is blocked, to notice when it leaves: no element must go to it then.
 /// It starts when the socket has input, which few blocked clients send.
-struct Reader {
+pub(super) struct Reader {
     arrived: Rc<RefCell<Vec<u8>>>,
     fiber: Option<JoinHandle<()>>,
 }
 
 impl Reader {
+    /// Waits for the news of a mailbox, or until `until`. Starts the reader if input comes first.
+    pub(super) fn sleep(
+        reader: &mut Option<Reader>,
+        socket: &Stream,
+        (mailbox, news): (&Arc<Mailbox>, &Notify),
+        account: &Account,
+        until: Option<Instant>,
+    ) {
+        if reader.is_none() {
+            select! {
+                biased;
+                _ = on(socket.new_input()) => {},
+                notified(news) => return,
+                at(until.unwrap_or_else(time::recent)) if until.is_some() => return,
+            }
+            *reader = Some(Reader::start(socket, Arc::clone(mailbox), account.charge(Part::Requests)));
+        }
+        request::sleep(news, until);
+    }
+
     fn start(stream: &Stream, mailbox: Arc<Mailbox>, mut charge: Charge) -> Reader {
         let stream = stream.share();
         let arrived = Rc::<RefCell<Vec<u8>>>::default();
@@ -67,7 +87,7 @@ impl Reader {
         Reader { arrived, fiber: Some(FiberBuilder::new().name("client-reader").spawn_local(read)) }
     }
 
-    fn finish(mut self) -> Vec<u8> {
+    pub(super) fn finish(mut self) -> Vec<u8> {
         if let Some(fiber) = self.fiber.take() {
             fiber.cancel();
             // How it ends does not matter: what was read is kept.
@@ -149,16 +169,7 @@ impl ClientConnection<'_> {
         let start = time::now();
         let outcome = wait.run(timeout, &mut |news, until| {
             blocked_at.get_or_insert_with(time::recent);
-            if reader.is_none() {
-                select! {
-                    biased;
-                    _ = on(socket.new_input()) => {},
-                    notified(news) => return,
-                    at(until.unwrap_or(start)) if until.is_some() => return,
-                }
-                reader = Some(Reader::start(&socket, Arc::clone(&mailbox), account.charge(Part::Requests)));
-            }
-            request::sleep(news, until);
+            Reader::sleep(&mut reader, &socket, (&mailbox, news), &account, until);
         });
         // As in Redis, the time that the client is blocked does not count.
         let took = blocked_at.unwrap_or_else(time::now).saturating_duration_since(start);
@@ -182,6 +193,7 @@ impl ClientConnection<'_> {
             Ok(_) => self.note_success(spec.writes()),
             Err(error) => self.note_answer(&program(), Some(error)),
         }
+        self.server.hot_keys.note_blocking(self.connection.id, program, &answer);
         if reply::is_refusal(&answer) {
             self.server.statistics.latencies.count_rejected(spec);
         } else {

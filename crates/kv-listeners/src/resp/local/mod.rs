@@ -5,6 +5,8 @@
 
 mod acl;
 
+pub(super) mod changes;
+
 mod cluster;
 
 mod config;
@@ -12,6 +14,8 @@ mod config;
 mod client;
 
 pub(super) mod connections;
+
+pub(super) mod hot_keys;
 
 pub(super) mod information;
 
@@ -329,6 +333,8 @@ fn answer(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {
         Local::ReadOnly => client::read_only(context, words),
         Local::Latency(subcommand) => latency::latency(context, subcommand, words),
         Local::Sentinel(subcommand) => sentinel::sentinel(context, subcommand, words),
+        Local::Changes => changes::execute(context, words),
+        Local::HotKeys(subcommand) => hot_keys::execute(context, subcommand, words),
         Local::Slowlog(subcommand) => tools::slowlog(context, subcommand, words),
     }
 }

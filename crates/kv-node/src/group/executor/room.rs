@@ -3,6 +3,7 @@
 
 use fiber_runtime::time;
 use kv_protocol::command::DatabaseCounts;
+use kv_protocol::command::effect::Effect;
 
 use super::{Executor, IDLE, JobBatch, PAUSE};
 use crate::group::Group;
@@ -115,6 +116,9 @@ impl JobBatch<'_> {
         let evicted = self.room.pool.as_mut()?.evict(&mut self.write_batch, bytes);
         if evicted.keys == 0 || self.write_batch.stopped().is_some() {
             return None;
+        }
+        if self.dialect.marks_evictions() {
+            self.write_batch.annotate(Effect::Evictions);
         }
         self.group.memory.note_evicted(evicted.keys as u64);
         self.append(None, || false);

@@ -48,7 +48,7 @@ impl Report {
         NodeId(self.members[0].id)
     }
 
-    fn get(&self, id: NodeId) -> Option<&MemberEntry> {
+    pub(super) fn get(&self, id: NodeId) -> Option<&MemberEntry> {
         self.members.iter().find(|member| member.id == id.0)
     }
 

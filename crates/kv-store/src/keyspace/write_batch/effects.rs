@@ -104,6 +104,7 @@ impl WriteBatch<'_> {
             }
             Effect::Receipt { request_id, answers } => self.pending_mut().note_receipt(request_id, answers),
             Effect::Author(author) => self.note(Note::Author(author)),
+            Effect::Evictions => self.note(Note::Evictions),
             Effect::Remember(remembered) => self.remember(*remembered),
         }
     }

@@ -472,8 +472,7 @@ fn print_table(shards: &[Shard], states: &[Vec<NodeStatus>]) {
             let role = if config.is_witness(id) { "witness" } else { state.role.as_str() };
             let id = id.to_string();
             let pid = state.pid.to_string();
-            out +=
-                &line([&number, &id, role, &rpc, &shown(resp), &cluster, &shown(http), &pid]);
+            out += &line([&number, &id, role, &rpc, &shown(resp), &cluster, &shown(http), &pid]);
         }
     }
     out += &further_ports(first, &nodes);

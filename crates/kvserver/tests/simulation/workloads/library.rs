@@ -177,7 +177,7 @@ impl<'a> Library<'a> {
     /// Takes the messages of its Sentinel, and subscribes at another one if that is gone.
     fn follow_sentinel(&mut self) {
         if self.mode == Mode::Sentinel && self.sentinel.is_none() {
-            let machine = pick(&self.run.cluster.members(self.shard));
+            let machine = pick(&self.run.cluster.data_members(self.shard));
             self.sentinel = Client::connect_to(&machine, self.lookup_port());
             self.sentinel.iter_mut().for_each(|sentinel| sentinel.send("SUBSCRIBE +switch-master"));
         }
@@ -198,7 +198,7 @@ impl<'a> Library<'a> {
 
     /// Takes the map of the first node that has one.
     fn look_up(&mut self) {
-        let mut machines = self.run.cluster.members(self.shard);
+        let mut machines = self.run.cluster.data_members(self.shard);
         let first = below(machines.len());
         machines.rotate_left(first);
         let found = machines.iter().find_map(|machine| {
@@ -236,7 +236,13 @@ impl<'a> Library<'a> {
         let (host, port) = address.rsplit_once(':').unwrap();
         let machines = self.run.cluster.machines();
         let machine = machines.iter().find(|it| it.host.name() == host || it.host.ip().to_string() == host);
-        Client::connect_to(machine.expect("a node names a machine"), port.parse().unwrap())
+        let machine = machine.expect("a node names a machine");
+        // Only a conversion leaves such an address behind.
+        assert!(
+            !machine.is_witness() || trace::count("fault conversion") > 0,
+            "a client is sent to a witness"
+        );
+        Client::connect_to(machine, port.parse().unwrap())
     }
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn serve_replica(run: &Run) {
         }
         !commands.contains(&"SET replicated".to_owned())
     };
-    replicate(&pick(&run.cluster.members(0)), "? -1", count(), goes_on).unwrap();
+    replicate(&pick(&run.cluster.data_members(0)), "? -1", count(), goes_on).unwrap();
 }
 
 /// Each command of the master is applied once, no key expires meanwhile, and the store takes over
@@ -52,7 +52,7 @@ pub(crate) fn follow_master(run: &Run) {
     let offset = settle(Step::Offer { copy: COPY }).unwrap().offset();
     let count = Value::Text((offset / unit.len() as u64).to_string());
     assert!(offset > 0 && ask_healthy(run, "MGET lasting expiring").items() == [count.clone(), count]);
-    let node = pick(&run.cluster.members(0));
+    let node = pick(&run.cluster.data_members(0));
     let refusal = replicate(&node, &format!("{ID} {offset}"), 0, |_| false).unwrap_err();
     assert!(refusal.to_string().starts_with("-NOMASTERLINK"), "a master that lacks a byte gets {refusal}");
     let goes_on = |commands: &[String]| !commands.contains(&"UNLINK expiring".to_owned());

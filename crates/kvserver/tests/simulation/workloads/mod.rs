@@ -2,6 +2,7 @@
 
 mod appends;
 mod caches;
+mod changes;
 pub(crate) mod histories;
 mod history;
 pub(crate) mod libraries;
@@ -25,7 +26,7 @@ use crate::run::Run;
 
 type Workload = fn(&Run);
 
-pub(crate) const WORKLOADS: [(&str, Workload); 10] = [
+pub(crate) const WORKLOADS: [(&str, Workload); 11] = [
     ("appends", appends::run),
     ("types", types::run),
     ("optimistic", optimistic::run),
@@ -33,6 +34,7 @@ pub(crate) const WORKLOADS: [(&str, Workload); 10] = [
     ("streams", streams::run),
     ("messages", messages::run),
     ("watches", watches::run),
+    ("changes", changes::run),
     ("caches", caches::run),
     ("pages", pages::run),
     ("restores", restores::run),

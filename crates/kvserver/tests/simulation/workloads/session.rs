@@ -113,7 +113,7 @@ pub(super) fn connect(run: &Run) -> Client {
 /// Executes a request after the run, when each member must answer without an error.
 #[track_caller]
 pub(super) fn ask_healthy(run: &Run, request: &str) -> Value {
-    let mut client = pick(&run.cluster.members(below(run.cluster.layout.shards))).connect();
+    let mut client = pick(&run.cluster.data_members(below(run.cluster.layout.shards))).connect();
     let reply = client.call(request);
     assert!(reply.error_code().is_none(), "{client} of a healthy cluster gets {reply:?} for {request}");
     reply

@@ -118,7 +118,11 @@ impl Member {
         out.put_u64_le(self.id.0);
         out.put_u64_le(self.incarnation);
         out.put_u8(self.standing.byte());
-        out.put_u8(flag(self.promote, FLAG_PROMOTE) | flag(!self.zone.is_empty(), FLAG_ZONE) | flag(self.witness, FLAG_WITNESS));
+        out.put_u8(
+            flag(self.promote, FLAG_PROMOTE)
+                | flag(!self.zone.is_empty(), FLAG_ZONE)
+                | flag(self.witness, FLAG_WITNESS),
+        );
         out.put_i8(self.priority);
         out.put_u16_le(self.protocol);
         out.put_u16_le(self.application);

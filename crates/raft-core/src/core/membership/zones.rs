@@ -23,7 +23,8 @@ impl Membership {
     /// without a zone count as the zone with the empty name.
     pub fn survives_loss_of(&self, zone: &str) -> bool {
         let remains = |id| self.get(id).map(|member| member.zone != zone);
-        self.members.iter().any(|member| member.is_data_voter() && member.zone != zone) && self.quorum.vote(remains) == VoteResult::Won
+        self.members.iter().any(|member| member.is_data_voter() && member.zone != zone)
+            && self.quorum.vote(remains) == VoteResult::Won
     }
 
     /// The zones of all members, learners included, in ascending order and each once.

@@ -88,7 +88,8 @@ impl Core {
     pub(super) fn handle_timeout_now(&mut self) {
         let index = if self.apply_watch.is_on() { self.log.applicable() } else { 0 };
         // Under a witness no client is served, so even a stalled data node takes over.
-        let relieves_witness = self.witness.is_none() && self.leader.is_some_and(|id| self.is_listed_witness(id));
+        let relieves_witness =
+            self.witness.is_none() && self.leader.is_some_and(|id| self.is_listed_witness(id));
         let accepts = relieves_witness || !self.is_stalled();
         let RoleState::Follower(follower) = &mut self.role else { return };
         follower.take_over = accepts.then_some(TakeOver { index, ticks: self.config.heartbeat_ticks });

@@ -142,6 +142,9 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         });
         let id = self.config.core.id;
         tracing::info!(%id, ?role, term, leader = leader.map(|leader| leader.0), "role changed");
+        if self.shared.is_witness && role == Role::Leader {
+            tracing::info!(%id, term, "this witness leads until a data node has its log");
+        }
         self.shared.publish(|status| {
             status.role = role;
             status.term = term;

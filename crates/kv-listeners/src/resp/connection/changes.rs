@@ -1,0 +1,124 @@
+//! `CHANGES` outside of a transaction, which may wait. A second fiber waits for the changes, so
+//! that the connection's own one notices a timeout, `CLIENT UNBLOCK`, or that the client has left.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use fiber_runtime::time;
+use kv_process::runtime::has_stack_for_helper;
+use kv_store::redis::Spec;
+use kv_values::budget::Part;
+
+use super::wait::Reader;
+use super::{ClientConnection, Disconnected};
+use crate::resp::decode::Arguments;
+use crate::resp::local::{self, changes::Reading};
+use crate::resp::push::blocked::{Blocked, End, Mailbox};
+
+/// About the memory of a reader that waits: the used part of its second stack, and its cursor.
+const WAITING_BYTES: usize = 16 << 10;
+
+/// Lists a reader among the blocked clients until it is dropped.
+struct Listed<'a>(&'a Blocked, u64);
+
+impl Drop for Listed<'_> {
+    fn drop(&mut self) {
+        self.0.unregister(self.1);
+        self.0.count.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl ClientConnection<'_> {
+    pub(super) fn changes(&mut self, spec: &'static Spec, words: Arguments<'_>) -> Result<(), Disconnected> {
+        self.wait_for_turn()?;
+        let start = time::now();
+        let user = self.session.login.rights();
+        let mut result =
+            Reading::begin(self.server, words).and_then(|mut it| it.read(&user, false).map(|()| it));
+        // As in Redis, the time that the client is blocked does not count.
+        let took = time::now().saturating_duration_since(start);
+        if let Ok(reading) = &mut result
+            && let Some(timeout) = reading.block.filter(|_| reading.changes.is_empty())
+            && let Err(error) = self.await_changes(reading, words, timeout)?
+        {
+            result = Err(error);
+        }
+        self.server.statistics.note_call(self.connection, (spec, words), took, result.is_err());
+        match result {
+            Ok(reading) => {
+                let _changes = self.memory.account.charge(Part::Replies).of(reading.changes.as_bytes().len());
+                if self.memory.account.is_evicted() {
+                    return Err(Disconnected);
+                }
+                reading.reply(&self.session.login.rights(), &mut self.output);
+            }
+            Err(error) => self.output.error(&error),
+        }
+        self.session.pipeline.renew();
+        self.send()
+    }
+
+    /// Returns the line for the client if the wait ends with an error.
+    fn await_changes(
+        &mut self,
+        reading: &mut Reading<'_>,
+        words: Arguments<'_>,
+        timeout: Duration,
+    ) -> Result<Result<(), String>, Disconnected> {
+        self.send()?;
+        self.end_backlog()?;
+        let account = self.memory.account.clone();
+        let _waiting = account.charge(Part::Requests).of(WAITING_BYTES);
+        if account.is_evicted() || !has_stack_for_helper() {
+            return Err(Disconnected);
+        }
+        let is_after_write = self.identity.is_some() && self.resend.is_forbidden();
+        self.connection
+            .data
+            .note_blocked(Some(Arc::new(local::call(self.session.database, words))), is_after_write);
+        self.follow_users()?;
+        self.hold_pushes(false);
+
+        let socket = Arc::new(self.stream.share());
+        let mailbox = Arc::new(Mailbox::new(&socket));
+        mailbox.mail.lock(|mail| mail.connection = Some(self.connection.id));
+        let blocked = &*self.server.blocked;
+        blocked.count.fetch_add(1, Ordering::Relaxed);
+        let _listed = Listed(blocked, blocked.register(&mailbox));
+        let until = time::now().checked_add(timeout).filter(|_| !timeout.is_zero());
+        let user = self.session.login.rights();
+        let outcome = RefCell::new(None);
+        let mut reader = None;
+        let end = fiber_runtime::scope(|scope| {
+            let helper = scope.spawn_local(|| {
+                let result = reading.read(&user, true);
+                outcome.replace(Some(result));
+                mailbox.news.notify_one();
+            });
+            let end = loop {
+                let is_stopping = self.server.listener.is_stopping();
+                let end = mailbox.mail.lock(|mail| mail.end).or(is_stopping.then_some(End::Stopping));
+                if end.is_some() || outcome.borrow().is_some() || until.is_some_and(|it| time::now() >= it) {
+                    break end;
+                }
+                Reader::sleep(&mut reader, &socket, (&mailbox, &mailbox.news), &account, until);
+            };
+            helper.cancel();
+            end
+        });
+        self.connection.data.note_blocked(None, false);
+        if let Some(reader) = reader {
+            self.buffer.extend_from_slice(&reader.finish());
+        }
+        self.hold_pushes(self.session.tracking.is_some());
+        self.follow_users()?;
+        match end {
+            Some(End::Disconnected) => Err(Disconnected),
+            Some(End::Error) => Ok(Err("UNBLOCKED client unblocked via CLIENT UNBLOCK".to_owned())),
+            // The reply has the cursor, with which the client goes on at any node.
+            _ => Ok(outcome.into_inner().unwrap_or(Ok(()))),
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! `HotKeys`: counts the keys that the clients of this node use, while somebody asks for that.
+//!
+//! ```text
+//!   HOTKEYS at any node ──► all nodes ──► their tracker for HOTKEYS ──► reports, which are added up
+//!   kvctl top ────────────► each node ──► its tracker for top, which ends when nobody asks any more
+//! ```
+//!
+//! A request counts at the node of its client, so reads at followers count, and none counts twice.
+
+mod sketch;
+
+use std::collections::BTreeMap;
+use std::hash::BuildHasher as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
+use kv_process::metrics::process;
+use kv_protocol::command::{Program, Reply, random};
+use kv_protocol::slots::{Slots, slot};
+use kv_protocol::wire::hot_keys::{KeyTotals, heaviest};
+use kv_store::redis::{self, AsWords};
+use rustc_hash::FxBuildHasher;
+use serde::{Deserialize, Serialize};
+
+use super::reply::Answer;
+use sketch::Sketch;
+
+/// Connections share this number of sketches, so that workers seldom wait for each other.
+const STRIPES: usize = 4;
+
+/// Of a command with more keys, only the first ones count.
+const MAX_COUNTED_KEYS: usize = 1024;
+
+/// The keys in a report. They are more than a client may ask for, because it may not see all.
+const REPORTED_KEYS: usize = 256;
+
+/// The tracker for `kvctl top` ends this long after the last question.
+const TOP_LEASE: Duration = Duration::from_secs(15);
+
+/// About the bytes of RESP around a word, and around a request or a reply.
+const WORD_OVERHEAD: usize = 6;
+const MESSAGE_OVERHEAD: usize = 4;
+
+/// The arguments of `HOTKEYS START`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Plan {
+    /// Identifies the session on all nodes.
+    pub(super) start_ms: u64,
+    pub(super) has_cpu: bool,
+    pub(super) has_net: bool,
+    pub(super) count: usize,
+    pub(super) seconds: Option<u64>,
+    pub(super) sample: usize,
+    pub(super) slots: Option<Slots>,
+}
+
+/// The requests of all slots, those of the selected slots, and the sampled ones among these.
+pub(super) type Shares = [u64; 3];
+
+/// What one node has counted.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) plan: Plan,
+    pub(super) is_active: bool,
+    pub(super) duration_ms: u64,
+    pub(super) user_us: u64,
+    pub(super) system_us: u64,
+    /// A command counts once for each of its keys.
+    pub(super) requests: Shares,
+    pub(super) bytes: Shares,
+    pub(super) by_requests: KeyTotals,
+    pub(super) by_bytes: KeyTotals,
+}
+
+struct Counts {
+    requests: Shares,
+    bytes: Shares,
+    by_requests: Sketch,
+    by_bytes: Sketch,
+}
+
+/// A moment, with the user time and the system time of the process in microseconds.
+type Reading = (Instant, u64, u64);
+
+fn reading() -> Reading {
+    let usage = process::usage();
+    let in_us = |seconds: f64| (seconds * 1e6) as u64;
+    (time::now(), in_us(usage.cpu_seconds - usage.system_seconds), in_us(usage.system_seconds))
+}
+
+struct Tracker {
+    plan: Plan,
+    began: Reading,
+    /// When it is to end, and when it has.
+    end: Spin<(Option<Instant>, Option<Reading>)>,
+    stripes: [Spin<Counts>; STRIPES],
+}
+
+impl Tracker {
+    fn new(plan: Plan) -> Arc<Tracker> {
+        let began = reading();
+        let until = plan.seconds.map(|seconds| began.0 + Duration::from_secs(seconds));
+        let counts = |_| {
+            Spin::new(Counts {
+                requests: [0; 3],
+                bytes: [0; 3],
+                by_requests: Sketch::new(),
+                by_bytes: Sketch::new(),
+            })
+        };
+        Arc::new(Tracker { plan, began, end: Spin::new((until, None)), stripes: std::array::from_fn(counts) })
+    }
+
+    /// Ends the tracker if it `must`, or if its time is over. Returns whether it was active.
+    fn end_if(&self, must: bool) -> bool {
+        let (until, ended) = self.end.lock(|end| *end);
+        let over_at = until.filter(|until| time::recent() >= *until);
+        if ended.is_none() && (must || over_at.is_some()) {
+            let (now, user_us, system_us) = reading();
+            self.end.lock(|(_, ended)| *ended = Some((over_at.unwrap_or(now), user_us, system_us)));
+        }
+        ended.is_none() && over_at.is_none()
+    }
+
+    #[inline]
+    fn count(&self, stripe: usize, words: &impl AsWords, reply_bytes: usize) {
+        let Some(spec) = redis::find(words) else { return };
+        let Plan { has_cpu, has_net, sample, ref slots, .. } = self.plan;
+        let lengths: usize = (0..words.count()).map(|index| words.word(index).len() + WORD_OVERHEAD).sum();
+        let bytes = (lengths + reply_bytes + MESSAGE_OVERHEAD) as u64;
+        let keys = || spec.keys_of(words).take(MAX_COUNTED_KEYS).map(|(index, _)| words.word(index));
+        let count = if spec.has_one_key() { 1 } else { keys().count().max(1) as u64 };
+        let is_selected = slots.as_ref().is_none_or(|slots| keys().any(|key| slots.contains(slot(key))));
+        let is_sampled = is_selected && (sample == 1 || random::below(sample) == 0);
+        self.stripes[stripe].lock(|counts| {
+            for share in 0..=usize::from(is_selected) + usize::from(is_sampled) {
+                counts.requests[share] += count;
+                counts.bytes[share] += bytes;
+            }
+            if !is_sampled {
+                return;
+            }
+            keys().for_each(|key| {
+                let hash = FxBuildHasher.hash_one(key).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
+                if has_cpu {
+                    counts.by_requests.add(hash, key, 1);
+                }
+                if has_net {
+                    counts.by_bytes.add(hash, key, bytes.div_ceil(count));
+                }
+            });
+        });
+    }
+
+    fn report(&self) -> Report {
+        let is_active = self.end_if(false);
+        let (end, user_us, system_us) = self.end.lock(|(_, ended)| *ended).unwrap_or_else(reading);
+        let mut report = Report {
+            plan: self.plan.clone(),
+            is_active,
+            duration_ms: end.saturating_duration_since(self.began.0).as_millis() as u64,
+            user_us: user_us.saturating_sub(self.began.1),
+            system_us: system_us.saturating_sub(self.began.2),
+            ..Report::default()
+        };
+        let mut totals: [BTreeMap<Vec<u8>, u64>; 2] = Default::default();
+        for stripe in &self.stripes {
+            let keys = stripe.lock(|counts| {
+                for share in 0..3 {
+                    report.requests[share] += counts.requests[share];
+                    report.bytes[share] += counts.bytes[share];
+                }
+                let owned = |(key, total): (&[u8], u64)| (key.to_vec(), total);
+                [&counts.by_requests, &counts.by_bytes].map(|sketch| Vec::from_iter(sketch.keys().map(owned)))
+            });
+            for (totals, keys) in totals.iter_mut().zip(keys) {
+                keys.into_iter().for_each(|(key, total)| *totals.entry(key).or_default() += total);
+            }
+        }
+        [report.by_requests, report.by_bytes] = totals.map(|totals| heaviest(totals, REPORTED_KEYS));
+        report
+    }
+}
+
+#[derive(Clone, Default)]
+struct Trackers {
+    of_command: Option<Arc<Tracker>>,
+    of_top: Option<Arc<Tracker>>,
+}
+
+/// See the module's documentation.
+#[derive(Default)]
+pub(super) struct HotKeys {
+    trackers: Spin<Trackers>,
+    /// Set while a tracker may be active, under the lock of `trackers`. Relaxed: it publishes
+    /// nothing.
+    is_on: AtomicBool,
+}
+
+impl HotKeys {
+    /// Counts the requests of a connection that have got these answers.
+    #[inline(always)]
+    pub(super) fn note(&self, connection: u64, programs: &[Program], answers: &[Answer]) {
+        if self.is_on.load(Ordering::Relaxed) {
+            self.count(connection as usize % STRIPES, programs, answers);
+        }
+    }
+
+    /// As [`HotKeys::note`], for a blocking command.
+    pub(super) fn note_blocking(&self, connection: u64, program: impl FnOnce() -> Program, answer: &Answer) {
+        if self.is_on.load(Ordering::Relaxed) {
+            self.note(connection, &[program()], std::slice::from_ref(answer));
+        }
+    }
+
+    #[inline(never)]
+    fn count(&self, stripe: usize, programs: &[Program], answers: &[Answer]) {
+        let Trackers { of_command, of_top } = self.trackers.lock(|trackers| trackers.clone());
+        let mut active = [of_command, of_top].into_iter().flatten().filter(|it| it.end_if(false)).peekable();
+        if active.peek().is_none() {
+            return self.turn_off();
+        }
+        for tracker in active {
+            for (program, answer) in programs.iter().zip(answers) {
+                let reply_bytes = answer.as_ref().map_or(0, Reply::bytes);
+                match program.received() {
+                    Some(all) => all.iter().for_each(|it| tracker.count(stripe, it, reply_bytes / all.len())),
+                    None => {
+                        let all = program.calls();
+                        all.iter()
+                            .for_each(|it| tracker.count(stripe, &&it.words[..], reply_bytes / all.len()));
+                    }
+                }
+            }
+        }
+    }
+
+    fn turn_off(&self) {
+        let has_ended = |tracker: &Arc<Tracker>| tracker.end.lock(|(_, ended)| ended.is_some());
+        // The sketches are freed after the lock.
+        drop(self.trackers.lock(|Trackers { of_command, of_top }| {
+            let ended = of_top.take_if(|tracker| has_ended(tracker));
+            self.is_on.store(of_top.is_some() || !of_command.iter().all(has_ended), Ordering::Relaxed);
+            ended
+        }));
+    }
+
+    /// Replaces the tracker for `HOTKEYS`, or removes it.
+    pub(super) fn set_plan(&self, plan: Option<Plan>) {
+        let tracker = plan.map(Tracker::new);
+        drop(self.trackers.lock(|trackers| {
+            self.is_on.store(true, Ordering::Relaxed);
+            std::mem::replace(&mut trackers.of_command, tracker)
+        }));
+    }
+
+    /// Returns whether the tracker for `HOTKEYS` was active.
+    pub(super) fn stop(&self) -> bool {
+        self.trackers.lock(|trackers| trackers.of_command.clone()).is_some_and(|it| it.end_if(true))
+    }
+
+    pub(super) fn report(&self) -> Option<Report> {
+        self.trackers.lock(|trackers| trackers.of_command.clone()).map(|tracker| tracker.report())
+    }
+
+    /// Returns the requests for the hottest keys since `kvctl top` began to ask.
+    pub(super) fn for_top(&self) -> KeyTotals {
+        let known = self.trackers.lock(|trackers| trackers.of_top.clone()).filter(|it| it.end_if(false));
+        let tracker =
+            known.unwrap_or_else(|| Tracker::new(Plan { has_cpu: true, sample: 1, ..Plan::default() }));
+        let until = time::now() + TOP_LEASE;
+        tracker.end.lock(|end| *end = (Some(until), None));
+        drop(self.trackers.lock(|trackers| {
+            self.is_on.store(true, Ordering::Relaxed);
+            trackers.of_top.replace(Arc::clone(&tracker))
+        }));
+        tracker.report().by_requests
+    }
+}

@@ -1,0 +1,131 @@
+//! `Cursor`: how far a reader of changes has come in the log of each shard. It is pure.
+//!
+//! The changes of a key keep their order when its slot moves, because a cursor passes the loss of
+//! the slots in the source's log before their gain in the target's log:
+//!
+//! ```text
+//!   source   changes ──► loses the slots ──► changes of other slots
+//!                              │ the move is in transit
+//!   target   changes of other slots ──► gains the slots, which waits for that ──► changes
+//! ```
+//!
+//! As text, a cursor is hexadecimal numbers with dots between them: its version, `first_move`, the
+//! number of positions, the fields of each position, the moves in transit, and a CRC32C.
+
+use std::fmt;
+
+use kv_protocol::slots::{SHARD_BIT, ShardId};
+use serde::{Deserialize, Serialize};
+
+const VERSION: u64 = 1;
+
+/// No cursor is longer.
+const MAX_TEXT_BYTES: usize = 64 << 10;
+
+/// See the module's documentation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cursor {
+    /// The last move before the first cursor of this reader.
+    first_move: u64,
+    pub(super) positions: Vec<Position>,
+    /// The moves that the cursor has passed at their source and not at their target, with that.
+    pub(super) transit: Vec<(u64, ShardId)>,
+}
+
+/// The place of a cursor in the log of one shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Position {
+    pub(super) shard: ShardId,
+    /// The cluster ID of the shard, which a recovery changes. 0 until the shard was asked.
+    pub(super) cluster: u64,
+    /// The next revision to read, [`Position::FIRST_GAIN`] or [`Position::WITHOUT_SLOTS`].
+    pub(super) next: u64,
+    /// The shard has gained no slots after this move, as far as the cursor has come.
+    pub(super) gained: u64,
+}
+
+impl Position {
+    /// The shard is not asked, so it may be removed.
+    pub(super) const WITHOUT_SLOTS: u64 = 0;
+
+    /// Stands for the entry with which the shard gains slots after [`Position::gained`].
+    pub(super) const FIRST_GAIN: u64 = 1 << SHARD_BIT;
+}
+
+/// A change of the slots of a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Boundary {
+    Lost { number: u64, target: ShardId, has_slots: bool },
+    Gained { number: u64 },
+}
+
+impl Cursor {
+    /// Makes a cursor of positions that have each slot once.
+    pub(super) fn new(mut positions: Vec<Position>) -> Cursor {
+        let first_move = positions.iter().map(|position| position.gained).max().unwrap_or(0);
+        positions.retain(|position| position.next != Position::WITHOUT_SLOTS);
+        Cursor { first_move, positions, transit: Vec::new() }
+    }
+
+    /// Moves to `reached` in its shard. `boundary` is the change of slots just before it.
+    pub(super) fn advance(&mut self, mut reached: Position, boundary: Option<Boundary>) {
+        match boundary {
+            Some(Boundary::Gained { number }) => {
+                self.transit.retain(|(other, _)| *other != number);
+                reached.gained = number;
+            }
+            Some(Boundary::Lost { number, target, has_slots }) => {
+                self.transit.push((number, target));
+                let first_gain = Position::FIRST_GAIN;
+                match self.positions.iter_mut().find(|position| position.shard == target) {
+                    Some(position) if position.next == Position::WITHOUT_SLOTS => position.next = first_gain,
+                    Some(_) => {}
+                    None => {
+                        let gained = self.first_move;
+                        self.positions.push(Position { shard: target, cluster: 0, next: first_gain, gained });
+                    }
+                }
+                if !has_slots && self.transit.iter().all(|(_, target)| *target != reached.shard) {
+                    reached.next = Position::WITHOUT_SLOTS;
+                }
+            }
+            None => {}
+        }
+        let own = self.positions.iter_mut().find(|position| position.shard == reached.shard);
+        *own.expect("only the shards of the cursor are asked") = reached;
+    }
+
+    /// Returns `None` for a text that no node has written.
+    pub fn parse(text: &[u8]) -> Option<Cursor> {
+        let text = str::from_utf8(text).ok().filter(|text| text.len() <= MAX_TEXT_BYTES)?;
+        let numbers: Vec<u64> =
+            text.split('.').map(|it| u64::from_str_radix(it, 16).ok()).collect::<Option<_>>()?;
+        let [VERSION, first_move, count, ref rest @ .., _] = numbers[..] else { return None };
+        let (positions, transit) = rest.split_at_checked(usize::try_from(count).ok()?.checked_mul(4)?)?;
+        let position = |&[shard, cluster, next, gained]: &[u64; 4]| {
+            let shard = ShardId::try_from(shard).ok()?;
+            (next <= Position::FIRST_GAIN).then_some(Position { shard, cluster, next, gained })
+        };
+        let positions = positions.as_chunks().0.iter().map(position).collect::<Option<_>>()?;
+        let open_move = |&[number, target]: &[u64; 2]| Some((number, ShardId::try_from(target).ok()?));
+        let transit = transit.as_chunks().0.iter().map(open_move).collect::<Option<_>>()?;
+        let cursor = Cursor { first_move, positions, transit };
+        let is_read = cursor.positions.iter().any(|position| position.next != Position::WITHOUT_SLOTS);
+        (is_read && cursor.to_string() == text).then_some(cursor)
+    }
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let positions =
+            self.positions.iter().flat_map(|it| [it.shard.into(), it.cluster, it.next, it.gained]);
+        let head = [VERSION, self.first_move, self.positions.len() as u64];
+        let transit = self.transit.iter().flat_map(|&(number, target)| [number, target.into()]);
+        let mut checksum = 0;
+        for number in head.into_iter().chain(positions).chain(transit) {
+            checksum = crc32c::crc32c_append(checksum, &number.to_le_bytes());
+            write!(f, "{number:x}.")?;
+        }
+        write!(f, "{checksum:08x}")
+    }
+}
