@@ -346,6 +346,20 @@ tests:
           - {labels: '{alertname="KvNodeCutOff", severity="warning", instance="a"}', value: 1}
           - {labels: '{alertname="KvNodeCutOff", severity="warning", instance="b"}', value: 1}
 
+  # The witness c leads from minute 2 on.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_raft_is_witness{job="kvserver", instance="a"}', values: "0x4"}
+      - {series: 'kv_raft_is_witness{job="kvserver", instance="c"}', values: "1x4"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="a"}', values: "1 1 0 0 0"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="c"}', values: "0 0 1 1 1"}
+    promql_expr_test:
+      - {eval_time: 1m, expr: *firing, exp_samples: []}
+      - eval_time: 4m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvWitnessLeads", severity="critical", instance="c"}', value: 1}
+
   # The nodes of a new cluster do not find each other.
   - interval: 1m
     input_series:

@@ -549,3 +549,17 @@ fn no_error_shows_a_password() {
         assert!(!format!("{error} {error:?}").contains("hunter2"), "{error}");
     }
 }
+
+#[test]
+fn a_witness_needs_two_data_nodes_beside_it() {
+    let two = format!("{NODES}node1ip=127.0.0.1\nnode1port=1001\n");
+    let three = format!("{two}node2ip=127.0.0.1\nnode2port=1002\n");
+    let config = parse(&format!("{three}node1witness=off\nnode2witness=on\n")).unwrap();
+    assert_eq!([0, 1, 2].map(|id| config.is_witness(id)), [false, false, true]);
+    assert_error(
+        &format!("{two}node1witness=on\n"),
+        "t.conf:5: node1witness: a witness needs at least two data nodes beside it, and the file names 1",
+    );
+    let zones = "node0zone=a\nnode1zone=b\nnode2zone=c\npreferred_zone=c\nnode2witness=on\n";
+    assert!(parse(&format!("{three}{zones}")).unwrap_err().to_string().contains("witness"));
+}

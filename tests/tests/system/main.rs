@@ -8,6 +8,7 @@
 #![allow(clippy::unwrap_used, reason = "a test says what it expects by unwrapping it")]
 
 mod basics;
+mod changes;
 mod counter;
 mod data_centres;
 mod faults;
@@ -23,3 +24,4 @@ mod redis_scripts;
 mod redis_waiting;
 mod secrets;
 mod shards;
+mod witness;

@@ -8,7 +8,7 @@ use moon_tests::cluster::{Cluster, Options};
 use crate::redis::Redis;
 
 /// Commands that Redis 8.8 does not have.
-const OWN: &str = "cas client|read-mode delifeq once \
+const OWN: &str = "cas changes client|read-mode delifeq once \
     sentinel sentinel|ckquorum sentinel|failover sentinel|get-master-addr-by-name sentinel|help sentinel|master \
     sentinel|masters sentinel|myid sentinel|replicas sentinel|sentinels sentinel|slaves";
 

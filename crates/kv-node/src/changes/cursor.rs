@@ -129,3 +129,34 @@ impl fmt::Display for Cursor {
         write!(f, "{checksum:08x}")
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(shard: ShardId, next: u64) -> Position {
+        Position { shard, cluster: 0xc1 + u64::from(shard), next, gained: 0 }
+    }
+
+    #[test]
+    fn a_cursor_follows_slots_to_a_new_shard_and_survives_as_text() {
+        let mut cursor = Cursor::new(vec![at(0, 10)]);
+        cursor.advance(at(0, 20), Some(Boundary::Lost { number: 1, target: 4, has_slots: false }));
+        let next = |cursor: &Cursor| Vec::from_iter(cursor.positions.iter().map(|it| (it.shard, it.next)));
+        assert_eq!(next(&cursor), [(0, Position::WITHOUT_SLOTS), (4, Position::FIRST_GAIN)]);
+        assert_eq!(Cursor::parse(cursor.to_string().as_bytes()).as_ref(), Some(&cursor));
+        cursor.advance(at(4, 7), Some(Boundary::Gained { number: 1 }));
+        assert_eq!((cursor.positions[1].gained, &cursor.transit[..]), (1, &[][..]));
+    }
+
+    #[test]
+    fn a_text_with_a_wrong_or_missing_character_is_no_cursor() {
+        let text = Cursor::new(vec![at(0, 10), at(1, 300)]).to_string().into_bytes();
+        for index in 0..text.len() {
+            assert_eq!(Cursor::parse(&text[..index]), None);
+            for byte in b"0123456789abcdefF.+\xff".iter().filter(|byte| **byte != text[index]) {
+                assert_eq!(Cursor::parse(&[&text[..index], &[*byte], &text[index + 1..]].concat()), None);
+            }
+        }
+    }
+}

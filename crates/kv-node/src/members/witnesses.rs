@@ -117,3 +117,43 @@ pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkee
     }
     step
 }
+
+#[cfg(test)]
+mod tests {
+    use raft_core::core::Standing;
+
+    use super::*;
+
+    /// Makes members of letters: `d` is a data voter, `w` a witness, and `l` a learner.
+    fn members(kinds: &str) -> Membership {
+        let member = |(id, kind)| {
+            let mut member = Member::new(NodeId(id));
+            member.standing = if kind == 'l' { Standing::Learner } else { Standing::Voter };
+            member.witness = kind == 'w';
+            member
+        };
+        Membership::new(1, (0..).zip(kinds.chars()).map(member))
+    }
+
+    #[test]
+    fn a_change_keeps_two_data_voters_beside_a_witness_unless_it_is_forced() {
+        for (before, after, is_allowed, is_allowed_by_force) in [
+            ("dd", "ddw", true, true),
+            ("ddw", "dd", true, true),
+            ("dd", "d", true, true),
+            ("dw", "dwl", true, true),
+            ("wdd", "wd", false, true),
+            ("wdd", "wdl", false, true),
+            ("d", "dw", false, true),
+            ("wd", "w", false, false),
+        ] {
+            let allows =
+                |is_forced| objection_to_change(&members(before), &members(after), is_forced).is_none();
+            assert_eq!(
+                [allows(false), allows(true)],
+                [is_allowed, is_allowed_by_force],
+                "{before} to {after}"
+            );
+        }
+    }
+}

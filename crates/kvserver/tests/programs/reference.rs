@@ -177,7 +177,7 @@ const ALTERNATIVES: [(&str, &str, &str); 14] = [
     ("later", "v*", "Moon has no vector sets."),
     (
         "later",
-        "commandlog hotkeys cluster|slot-stats",
+        "commandlog cluster|slot-stats",
         "Use `SLOWLOG`, and the [metrics](metrics.md#shards) for the busiest slot.",
     ),
     ("later", "cluster|* trimslots", "Moon assigns and [moves the slots](../operate/shards.md) itself."),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::internal::sim::{has_keys, serves, slot, state_hashes};
+use kvserver::internal::sim::{serves, slot, state_hashes};
 
 use crate::cluster::Cluster;
 use crate::machine::Machine;
@@ -34,7 +34,11 @@ pub(crate) fn observe(run: &Run) {
                 continue;
             };
             if machine.is_witness() {
-                assert!(!has_keys(&node), "the witness {machine} has loaded keys");
+                assert_eq!(
+                    machine.status().map(|it| it.keys),
+                    Some(0),
+                    "the witness {machine} has loaded keys"
+                );
                 continue;
             }
             for (index, hash) in state_hashes(&node) {

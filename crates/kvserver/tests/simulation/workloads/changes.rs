@@ -151,7 +151,7 @@ impl<'a> Reader<'a> {
             "written" => {
                 assert!(!self.written.iter().any(|it| it == key), "a reader of changes gets {key} twice");
                 self.written.push(key.to_owned());
-                self.copy.iter_mut().for_each(|copy| drop(copy.insert(key.to_owned())));
+                self.copy.iter_mut().for_each(|copy| copy.extend([key.to_owned()]));
             }
             "flushed" => {
                 tracing::debug!("a reader of changes sees a flush");
@@ -162,7 +162,7 @@ impl<'a> Reader<'a> {
                 let is_possible = happening == "deleted"
                     || has_ttl && (happening == "expired" || happening == "evicted" && self.run.evicts);
                 assert!(is_possible, "a reader of changes hears that {key} is {happening}");
-                self.copy.iter_mut().for_each(|copy| drop(copy.remove(key)));
+                self.copy.iter_mut().for_each(|copy| copy.retain(|other| other != key));
             }
         }
     }

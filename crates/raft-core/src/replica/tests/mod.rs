@@ -16,6 +16,7 @@ mod members;
 mod reads;
 mod real;
 mod snapshots;
+mod witness;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -50,12 +51,17 @@ struct Ledger {
     save_time: Arc<Spin<Duration>>,
     /// Whether it knows all commands.
     is_newer: bool,
+    is_witness: bool,
 }
 
 struct Frozen(Lines, Duration);
 
 impl StateMachine for Ledger {
     type Output = Index;
+
+    fn is_witness(&self) -> bool {
+        self.is_witness
+    }
 
     fn try_apply(&mut self, id: EntryId, command: Bytes) -> io::Result<Index> {
         match u64::from_le_bytes(command[..].try_into().unwrap_or_default()) {
@@ -259,6 +265,7 @@ struct Machine {
     disk: SimDisk,
     process: Option<Process>,
     seed: u64,
+    is_witness: bool,
 }
 
 struct Process {
@@ -287,7 +294,7 @@ impl Cluster {
             .map(|node| {
                 let disk = SimDisk::new(seed * 10 + node);
                 disk.set_sync_latency(Duration::from_micros(100), Duration::from_millis(2));
-                Machine { disk, process: None, seed: seed * 10 + node }
+                Machine { disk, process: None, seed: seed * 10 + node, is_witness: false }
             })
             .collect();
         let mut cluster = Cluster { net: Arc::default(), machines, founders, tune };
@@ -307,7 +314,7 @@ impl Cluster {
         machine.seed += 1000;
         config.core.seed = machine.seed;
         (self.tune)(&mut config);
-        let ledger = Ledger::default();
+        let ledger = Ledger { is_witness: machine.is_witness, ..Ledger::default() };
         let (shown, save_time) = (ledger.shown.clone(), ledger.save_time.clone());
         let (disk, transport) = (Arc::new(machine.disk.clone()), Arc::new(End(self.net.clone())));
         let group = Group::new(format!("node {node}"));

@@ -1,0 +1,181 @@
+//! `CHANGES` and `HOTKEYS` at the nodes of a cluster. `tests/clients/changes_through_faults.py` and
+//! the simulator add faults.
+
+use moon_testkit::resp::{Client, Reply};
+use moon_testkit::wait::wait_until;
+use moon_tests::cluster::{Cluster, Options, TIMEOUT};
+
+use super::redis_waiting::{call, text};
+
+/// A reader, which keeps its cursor.
+struct Reader(Client, String);
+
+impl Reader {
+    fn new(mut client: Client) -> Reader {
+        let cursor = call(&mut client, "CHANGES $").trim_end().to_owned();
+        Reader(client, cursor)
+    }
+
+    fn send(&mut self, options: &str) {
+        let words = ["CHANGES", &self.1].into_iter().chain(options.split_whitespace());
+        self.0.send(&Vec::from_iter(words)).unwrap();
+    }
+
+    /// Returns the changes without their revisions, or the error.
+    fn receive(&mut self) -> String {
+        let reply = self.0.receive().unwrap();
+        let Reply::Array(parts) = reply else { return text(&reply) };
+        let [cursor, changes] = <[Reply; 2]>::try_from(parts).unwrap();
+        self.1 = cursor.string();
+        let change = |change: Reply| text(&Reply::Array(change.array().split_off(1)));
+        Vec::from_iter(changes.array().into_iter().map(change)).join(", ")
+    }
+
+    fn read(&mut self, options: &str) -> String {
+        self.send(options);
+        self.receive()
+    }
+}
+
+fn run(client: &mut Client, commands: &str) {
+    for command in commands.split("; ") {
+        let reply = client.call(&Vec::from_iter(command.split(' '))).unwrap();
+        assert!(!matches!(reply, Reply::Error(_)), "{command}: {reply:?}");
+    }
+}
+
+fn await_blocked(client: &mut Client, count: usize) {
+    let line = format!("blocked_clients:{count}\r");
+    wait_until("the blocked clients", TIMEOUT, || call(client, "INFO clients").contains(&line));
+}
+
+#[test]
+fn each_change_says_what_has_happened() {
+    let cluster = Cluster::start(&Options::nodes(3));
+    let mut writer = cluster.client(0);
+    let mut reader = Reader::new(cluster.client(1));
+    for (commands, changes) in [
+        ("SET a 1; APPEND a 2; HSET h f v", "0 a written, 0 a written, 0 h written"),
+        ("GET a; DEL none; SET a 3 NX; PUBLISH news hello; ACL SETUSER ada", ""),
+        ("EXPIRE a 999; HDEL h f", "0 a written, 0 h deleted"),
+        ("SELECT 5; SADD s x; FLUSHDB; SELECT 0", "5 s written, 5 0-16383 flushed"),
+    ] {
+        run(&mut writer, commands);
+        assert_eq!(reader.read(""), changes, "{commands}");
+    }
+    run(&mut writer, "MOVE a 2");
+    let moved = reader.read("");
+    assert!(moved.contains("0 a deleted") && moved.contains("2 a written"), "{moved}");
+    run(&mut writer, "SWAPDB 2 3");
+    let swapped = reader.read("");
+    assert!(swapped.contains("2 a deleted") && swapped.contains("3 a written"), "{swapped}");
+
+    run(&mut writer, "FLUSHALL");
+    assert_eq!(reader.read(""), "3 0-16383 flushed");
+    run(&mut writer, "SET brief 1 PX 300");
+    assert_eq!(reader.read("COUNT 1"), "0 brief written");
+    assert_eq!(reader.read("BLOCK 4000"), "0 brief expired");
+
+    run(&mut writer, &format!("SET cached {} EX 999", "x".repeat(200_000)));
+    assert_eq!(reader.read(""), "0 cached written");
+    run(&mut writer, "CONFIG SET maxmemory-policy volatile-lru maxmemory 100kb; SET other 1");
+    assert_eq!(reader.read("BLOCK 4000 MATCH cached"), "0 cached evicted");
+}
+
+#[test]
+fn a_count_splits_no_transaction_and_a_pattern_or_a_user_hides_keys() {
+    let cluster = Cluster::start(&Options::nodes(1));
+    let mut writer = cluster.client(0);
+    run(&mut writer, "ACL SETUSER shop on nopass ~shop:* %W~drop:* +@read");
+    let [mut all, mut some, mut shop] = [(); 3].map(|()| Reader::new(cluster.client(0)));
+    run(&mut shop.0, "AUTH shop any");
+    run(&mut writer, "SET first 1; MULTI; SET drop:1 1; SET shop:1 1; EXEC; SET last 1");
+    assert_eq!(all.read("COUNT 2").split(", ").count(), 3);
+    assert_eq!(all.read("COUNT 2"), "0 last written");
+    assert_eq!(some.read("MATCH *st"), "0 first written, 0 last written");
+    assert_eq!(shop.read("COUNT 1"), "0 shop:1 written");
+    shop.send("BLOCK 0");
+    await_blocked(&mut writer, 1);
+    run(&mut writer, "SET secret 1; SET shop:2 1");
+    assert_eq!(shop.receive(), "0 shop:2 written");
+}
+
+#[test]
+fn a_wait_ends_with_its_timeout_with_client_unblock_and_with_its_client() {
+    let cluster = Cluster::start(&Options::nodes(1));
+    let mut admin = cluster.client(0);
+    let mut reader = Reader::new(cluster.client(0));
+    assert_eq!(reader.read("BLOCK 50"), "");
+    let id = call(&mut reader.0, "CLIENT ID");
+    reader.send("BLOCK 0");
+    await_blocked(&mut admin, 1);
+    assert_eq!(call(&mut admin, &format!("CLIENT UNBLOCK {id} ERROR")), "1");
+    assert!(reader.receive().starts_with("UNBLOCKED"));
+    reader.send("BLOCK 0");
+    await_blocked(&mut admin, 1);
+    drop(reader);
+    await_blocked(&mut admin, 0);
+}
+
+#[test]
+fn a_cursor_that_cannot_be_served_gets_an_error_that_says_why() {
+    let clusters = Cluster::start_shards(2, &Options::nodes(1).set("watch_history_bytes", "64KiB"));
+    let [mut own, mut other] = <[Cluster; 2]>::try_from(clusters).unwrap();
+    own.wait_for_leader();
+    other.wait_for_leader();
+    let mut reader = Reader::new(own.client(0));
+    let cursor = reader.1.clone();
+    let error = |client: &mut Client, words: &str| call(client, words).split(' ').next().unwrap().to_owned();
+    assert_eq!(error(&mut other.client(0), &format!("CHANGES {cursor}")), "WRONGCLUSTER");
+    for wrong in ["0", "", &cursor[1..], &cursor[..cursor.len() - 1], &cursor.replacen(".0.", ".1.", 1)] {
+        assert_eq!(error(&mut reader.0, &format!("CHANGES {wrong}")), "BADCURSOR", "{wrong}");
+    }
+    for options in ["COUNT 0", "COUNT", "BLOCK -1", "BLOCK soon", "SOON 1"] {
+        assert!(reader.read(options).starts_with("ERR "), "{options}");
+    }
+    let mut writer = own.client(0);
+    (0..300).for_each(|number| run(&mut writer, &format!("SET {number:01000} 1")));
+    assert!(reader.read("").starts_with("HISTORYGONE "));
+}
+
+#[test]
+fn any_node_names_the_hot_keys_of_all_nodes() {
+    let cluster = Cluster::start(&Options::nodes(3));
+    let mut clients = [0, 1, 2].map(|node| cluster.client(node));
+    assert_eq!(call(&mut clients[0], "HOTKEYS GET"), "nil");
+    run(&mut clients[0], "ACL SETUSER shop on nopass ~shop:* +@all; HOTKEYS START METRICS 2 CPU NET COUNT 2");
+    assert!(call(&mut clients[1], "HOTKEYS START METRICS 1 CPU").contains("already in progress"));
+    run(&mut clients[0], &format!("SET shop:large {}", "x".repeat(100_000)));
+    // No node alone has more requests for the first key than for its own.
+    for (node, client) in clients.iter_mut().enumerate() {
+        (0..20).for_each(|_| run(client, "GET everywhere"));
+        (0..30 + node).for_each(|_| run(client, &format!("INCR only{node}")));
+    }
+    run(&mut clients[1], "HOTKEYS STOP");
+    (0..100).for_each(|_| run(&mut clients[0], "GET late"));
+    let hottest = |client: &mut Client, field: &str| {
+        let fields = client.call(&["HOTKEYS", "GET"]).unwrap().array().remove(0).array();
+        let keys = fields.into_iter().skip_while(|it| it.text().as_deref() != Some(field)).nth(1).unwrap();
+        Vec::from_iter(keys.array().iter().step_by(2).map(text))
+    };
+    assert_eq!(hottest(&mut clients[2], "by-cpu-time-us"), ["everywhere", "only2"]);
+    assert_eq!(hottest(&mut clients[2], "by-net-bytes")[0], "shop:large");
+    run(&mut clients[2], "AUTH shop any");
+    assert_eq!(hottest(&mut clients[2], "by-cpu-time-us"), ["shop:large"]);
+    run(&mut clients[1], "HOTKEYS RESET");
+    assert_eq!(call(&mut clients[0], "HOTKEYS GET"), "nil");
+}
+
+#[test]
+fn kvctl_top_shows_the_name_of_a_hot_key_as_text() {
+    let cluster = Cluster::start(&Options::nodes(1));
+    let mut top = std::process::Command::new(cluster.command(0).get_program());
+    top.args(["ctl", "top", "--count", "1", "-f"]).arg(cluster.conf());
+    let top = std::thread::spawn(move || top.output().unwrap());
+    let mut client = cluster.client(0);
+    while !top.is_finished() {
+        run(&mut client, "GET hot\x1b[2J");
+    }
+    let table = String::from_utf8(top.join().unwrap().stdout).unwrap();
+    assert!(table.contains("hot\\x1b[2J") && !table.contains('\x1b'), "{table}");
+}
