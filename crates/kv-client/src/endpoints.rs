@@ -143,6 +143,10 @@ impl Endpoints {
         let node = self.choose(shard);
         let map = match shards::map(self.pool.channel_to(&node), deadline) {
             Ok(Some(map)) if !map.shards.is_empty() => map,
+            Err(CallError::Remote(status)) if status.message() == kv_protocol::wire::ASK_A_DATA_NODE => {
+                self.known.lock(|known| known.map_asked = None);
+                return self.pass_over(shard, &node);
+            }
             Ok(_) | Err(CallError::Remote(_)) => return,
             Err(_) => return self.pass_over(shard, &node),
         };

@@ -126,6 +126,13 @@ impl Stream {
                 Err(CallError::Remote(status)) if is_refusal(&status) => {
                     return Err(WatchError::Refused { reason: status.to_string() });
                 }
+                Err(CallError::Remote(status)) if status.message() == kv_protocol::wire::ASK_A_DATA_NODE => {
+                    without.insert(node);
+                    if without.len() >= members.len() && oldest < u64::MAX {
+                        return Err(WatchError::Compacted { from: self.request.from, oldest });
+                    }
+                    attempts.note_silence(status.to_string());
+                }
                 Err(error) => attempts.note_silence(error.to_string()),
             }
             if is_other_shard || endpoints.has_shards() {

@@ -191,6 +191,10 @@ impl ConsistencyCheck {
                 reported.extend(answer.hashes.iter().map(|reported| ((id, reported.index), reported.hash)));
             }
         }
+        if reported.is_empty() && members.members().iter().any(|member| member.witness) {
+            // One data node may serve beside a witness for days, with nothing to compare.
+            return None;
+        }
         let comparisons = hashes.iter().map(|&(index, own)| {
             let voters =
                 members.members().iter().filter(|member| member.is_data_voter()).map(|member| member.id);

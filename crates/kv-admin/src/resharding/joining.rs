@@ -46,6 +46,11 @@ impl Resharder {
     /// Asks the cluster at some peer ports whether it can be a shard of `cluster`.
     pub(super) fn candidate(&self, addresses: &[String], cluster: u64) -> Result<Candidate, Status> {
         let problem = |problem: String| {
+            if addresses.len() == 1 && problem.contains(kv_protocol::wire::ASK_A_DATA_NODE) {
+                return Status::invalid_argument(
+                    "this is the address of a witness. Give that of a data node",
+                );
+            }
             let advice =
                 if problem.contains("unknown service") { ". Upgrade it to 0.3.0 or later" } else { "" };
             not_ready(format!("the new shard does not answer: {problem}{advice}"))

@@ -51,6 +51,9 @@ const RETRY_PERIOD: Duration = Duration::from_secs(10);
 /// Time after which a snapshot that is neither written nor received counts as stalled.
 const STALL_TIME: Duration = Duration::from_secs(10);
 
+/// A witness gets no byte of its snapshot until the leader has saved it, which may take this long.
+const LEADERS_SAVE_TIME: Duration = Duration::from_secs(600);
+
 pub struct SpaceWatch {
     config: Arc<Config>,
     space: Arc<Space>,
@@ -203,7 +206,10 @@ impl SpaceWatch {
             history.released = now;
         }
         // A follower whose snapshots do not end must not slow the cluster.
-        let is_stuck = has_failed || is_saving && history.saved.has_stalled(now);
+        let awaits_leader = self.group.config.is_witness
+            && history.saved.bytes == Some(0)
+            && now < history.saved.since + LEADERS_SAVE_TIME;
+        let is_stuck = has_failed || is_saving && history.saved.has_stalled(now) && !awaits_leader;
         self.space.set_asked_rate(plan.asked_rate.filter(|_| !is_stuck));
         // Without new entries no snapshot begins, so nothing would end the pause.
         let status = replica.status();

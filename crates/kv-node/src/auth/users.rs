@@ -142,6 +142,15 @@ impl Auth {
         record::newest(run, &self.conf_password(), &self.known_users())
     }
 
+    /// Whether another node leads, which [`Auth::current_users`] would ask.
+    pub fn has_other_leader(&self) -> bool {
+        self.group
+            .replica
+            .get()
+            .and_then(|it| it.standing().2)
+            .is_some_and(|leader| leader != self.group.id())
+    }
+
     /// Checks the name and the password of a browser, if the user `default` needs a password.
     pub fn admit_browser(&self, login: Option<(&[u8], &[u8])>) -> Admission {
         let judge = |users: &Directory| {

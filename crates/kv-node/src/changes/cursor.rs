@@ -12,6 +12,7 @@
 //! As text, a cursor is hexadecimal numbers with dots between them: its version, `first_move`, the
 //! number of positions, the fields of each position, the moves in transit, and a CRC32C.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use kv_protocol::slots::{SHARD_BIT, ShardId};
@@ -21,6 +22,9 @@ const VERSION: u64 = 1;
 
 /// No cursor is longer.
 const MAX_TEXT_BYTES: usize = 64 << 10;
+
+/// Each shard that a cursor reads takes a fiber.
+const MAX_READ_SHARDS: usize = 1024;
 
 /// See the module's documentation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,8 +114,11 @@ impl Cursor {
         let open_move = |&[number, target]: &[u64; 2]| Some((number, ShardId::try_from(target).ok()?));
         let transit = transit.as_chunks().0.iter().map(open_move).collect::<Option<_>>()?;
         let cursor = Cursor { first_move, positions, transit };
-        let is_read = cursor.positions.iter().any(|position| position.next != Position::WITHOUT_SLOTS);
-        (is_read && cursor.to_string() == text).then_some(cursor)
+        let shards = BTreeSet::from_iter(cursor.positions.iter().map(|position| position.shard));
+        let read =
+            cursor.positions.iter().filter(|position| position.next != Position::WITHOUT_SLOTS).count();
+        let is_possible = shards.len() == cursor.positions.len() && (1..=MAX_READ_SHARDS).contains(&read);
+        (is_possible && cursor.to_string() == text).then_some(cursor)
     }
 }
 
@@ -147,6 +154,11 @@ mod tests {
         assert_eq!(Cursor::parse(cursor.to_string().as_bytes()).as_ref(), Some(&cursor));
         cursor.advance(at(4, 7), Some(Boundary::Gained { number: 1 }));
         assert_eq!((cursor.positions[1].gained, &cursor.transit[..]), (1, &[][..]));
+    }
+
+    #[test]
+    fn a_cursor_has_each_shard_once() {
+        assert_eq!(Cursor::parse(Cursor::new(vec![at(0, 10), at(0, 10)]).to_string().as_bytes()), None);
     }
 
     #[test]

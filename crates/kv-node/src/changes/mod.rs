@@ -175,6 +175,9 @@ impl ChangeFeed {
                     Some((Answer::Gone, _)) => is_gone = true,
                     Some((Answer::Repaired, _)) => return Err(FeedError::Gone("a shard was repaired")),
                     Some((Answer::OtherCluster, _)) => return Err(FeedError::OtherCluster),
+                    Some((Answer::Older(message), _)) => {
+                        return Err(FeedError::Refused(Error::Rejected { message }));
+                    }
                     Some(answer) => return Ok(answer),
                     None => may_pass = true,
                 }

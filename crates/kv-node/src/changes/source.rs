@@ -2,11 +2,12 @@
 //! its own clients and for other nodes.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_rpc::{CallContext, Code, Service, Status};
 use fiber_runtime::time;
+use kv_protocol::command::since::CHANGES_SINCE;
 use kv_protocol::slots::{self, FIRST_SHARD, ShardId, SlotEpoch};
 use kv_store::keyspace::{Compacted, Listing, Selection, WatchCursor};
 use serde::{Deserialize, Serialize};
@@ -21,9 +22,8 @@ pub(super) const READ: &str = "Read";
 /// The longest wait for changes. The next question shows whether the node still has a leader.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(3);
 
-/// After this wait, a node reports that it has passed changes of other keys. Otherwise these could
-/// leave the history before the cursor has passed them.
-const PROGRESS_WAIT: Duration = Duration::from_millis(100);
+/// The longest wait of a position that needs the source of a move to be read first.
+const HELD_WAIT: Duration = Duration::from_millis(100);
 
 /// An answer ends with the revision in which it reaches these bytes.
 const ANSWER_BYTES: usize = 256 << 10;
@@ -61,6 +61,8 @@ pub(super) enum Answer {
     /// The changes of some slots cannot be found.
     Repaired,
     OtherCluster,
+    /// A member of the shard runs an older release. The text is for the client.
+    Older(String),
 }
 
 /// See the module's documentation.
@@ -78,7 +80,7 @@ impl ChangeSource {
     /// # Errors
     /// Why another node should be asked.
     pub(super) fn answer(&self, question: &Question) -> Result<(Answer, Listing), String> {
-        let Group { store, replica, .. } = &*self.group;
+        let Group { store, replica, versions, .. } = &*self.group;
         let replica = replica.get().filter(|_| !self.group.loads_for_long()).ok_or("the node is loading")?;
         let deadline = time::now() + self.group.leader_timeout();
         replica.read_point(deadline).map_err(|error| error.to_string())?;
@@ -90,6 +92,9 @@ impl ChangeSource {
                 return Err(format!("the node is not of shard {shard}"));
             }
             _ => {}
+        }
+        if !versions.all_understand(CHANGES_SINCE) {
+            return Ok((Answer::Older(versions.refusal(CHANGES_SINCE).to_string()), Listing::default()));
         }
         let cluster = replica.cluster();
         let changes = store.changes();
@@ -109,6 +114,8 @@ impl ChangeSource {
             Position::FIRST_GAIN => {
                 changes.first_gain_after(query.position.gained).ok_or("the node has not applied the move")?
             }
+            // The log has lost entries that the cursor has passed, as with an older copy of all disks.
+            next if next > changes.end() => return Ok((Answer::Gone, Listing::default())),
             next => next,
         };
         let position = Position { cluster, next, ..query.position };
@@ -126,23 +133,27 @@ impl ChangeSource {
             return self.read(query, position);
         }
         let changes = self.group.store.changes();
-        let _watching = changes.begin_watch(usize::MAX);
+        let listener = changes.listen(query.pattern.as_deref());
         let began = time::now();
-        let first = position.next;
         loop {
-            let notifier = changes.notifier();
-            let (answer, listing) = self.read(query, position)?;
-            let Answer::Changes { reached, has_more: false, .. } = answer else {
-                return Ok((answer, listing));
-            };
-            position = reached;
-            // A position short of the end waits for the source of a move.
-            let is_held = query.is_raced && (position.next != first || position.next < changes.end());
-            let until: Instant = began + if is_held { PROGRESS_WAIT } else { MAX_WAIT };
-            if !listing.is_empty() || self.group.is_stopping() || time::now() >= until {
-                return Ok((answer, listing));
+            let mut is_held = false;
+            let waited = listener.wait(|| {
+                let end = changes.end();
+                let found = self.read(query, position);
+                let Ok((Answer::Changes { reached, has_more: false, .. }, listing)) = &found else {
+                    return Err(found);
+                };
+                position = *reached;
+                is_held = position.next < end;
+                let until = began + if is_held && query.is_raced { HELD_WAIT } else { MAX_WAIT };
+                let is_over = listener.must_report() || self.group.is_stopping() || time::now() >= until;
+                if is_over || !listing.is_empty() { Err(found) } else { Ok(until) }
+            });
+            match waited {
+                Ok(passed) if !is_held => position.next = position.next.max(passed),
+                Ok(_) => {}
+                Err(found) => return found,
             }
-            notifier.wait_until(until);
         }
     }
 

@@ -167,7 +167,12 @@ impl DriftCheck {
         loopback.iter().for_each(|own| self.note_loopback(own));
         let own = self.own_settings();
         let results = at_once(&channels, |(other, channel)| {
-            let keys = self.ask(channel, &own, loopback.as_ref()).or_else(|| before.get(other).cloned())?;
+            let mut keys =
+                self.ask(channel, &own, loopback.as_ref()).or_else(|| before.get(other).cloned())?;
+            if self.group.config.is_witness || self.members.witnesses_now().iter().any(|it| it.id == *other) {
+                // In a container, a data node derives it from its limit.
+                keys.retain(|key| *key != "max_memory");
+            }
             (!keys.is_empty()).then_some((*other, keys))
         });
         results.into_iter().flatten().collect()

@@ -195,6 +195,10 @@ impl StatusReporter {
     /// Writes the series by which queries group the nodes. Labels on the other series would break
     /// their readers. `number` is the ID of the node's Raft group.
     fn write_membership(&self, text: &mut Text<'_>, number: u64) {
+        if self.group.config.is_witness {
+            // It does not know its shard.
+            return;
+        }
         let routes = self.group.store.routes();
         let first = routes.as_ref().and_then(|routes| routes.map.shards.get(&FIRST_SHARD));
         let (id, shard) = routes.as_ref().map_or((number, FIRST_SHARD), |it| (it.own.cluster, it.own.shard));

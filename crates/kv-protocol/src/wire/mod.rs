@@ -87,6 +87,10 @@ pub fn is_refusal(status: &Status) -> bool {
 /// [`MemberEntry`](proto::MemberEntry) and an [`Acquaintance`](proto::Acquaintance).
 pub const WITNESS: &str = "witness";
 
+/// The reason with which a witness refuses a call that needs data.
+#[doc(hidden)]
+pub const ASK_A_DATA_NODE: &str = "this node is a witness: ask a data node";
+
 impl proto::MemberEntry {
     /// Whether the member is a witness. Its `resp` is the word `witness` then.
     pub fn is_witness(&self) -> bool {

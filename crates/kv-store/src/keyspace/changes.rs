@@ -17,10 +17,11 @@
 //! state. So each change is copied once. Only watches get values, and only for database 0.
 
 mod listing;
+mod sieve;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Notified, Notify, Semaphore, Spin};
@@ -99,8 +100,6 @@ struct Batch {
     large_bytes: usize,
     /// The time of the log when its first changes were published.
     time: u64,
-    /// The positions of its records in the order of their keys, once a reader has needed them.
-    sorted: OnceLock<Vec<u32>>,
 }
 
 impl Batch {
@@ -151,7 +150,6 @@ impl Batch {
         let start = self.packed.len() as u32;
         let large = self.large.len() as u32;
         let first = self.records.len();
-        self.sorted.take();
         self.records.append(&mut later.records);
         for record in &mut self.records[first..] {
             record.start += start;
@@ -303,6 +301,11 @@ impl Fresh {
         self.batch.push(revision, Kind::AllRemoved, (database, &[]), 0, &[]);
     }
 
+    /// Notes that some changes until `revision` are not known.
+    pub(crate) fn note_gap(&mut self, revision: u64) {
+        self.lost = revision;
+    }
+
     /// Called before each entry, because many of them may be applied at once: forgets the changes
     /// until `revision`, the entry before, if they take more than twice the limit.
     #[inline]
@@ -350,7 +353,8 @@ pub struct Changes {
     news: Notify,
     /// From there to the watches.
     notifier: Notify,
-    /// A watch holds a permit while it sends a large value.
+    sieve: sieve::Sieve,
+    /// A watch holds a permit while it sends a large value, and a reader while it lists a large entry.
     pub large_parts: Semaphore,
 }
 
@@ -371,6 +375,8 @@ impl Drop for Watching<'_> {
 struct Kept {
     batches: VecDeque<Arc<Batch>>,
     bytes: usize,
+    /// The sum of all increases of `bytes`. It wraps.
+    added_bytes: usize,
     oldest: u64,
     next: u64,
     /// In the order of the log, and never none. What has led to the first one is not known.
@@ -389,6 +395,7 @@ impl Kept {
         Kept {
             batches: VecDeque::new(),
             bytes: 0,
+            added_bytes: 0,
             oldest: next,
             next,
             epochs,
@@ -437,6 +444,7 @@ impl Changes {
             was_watched: AtomicBool::new(false),
             news: Notify::new(),
             notifier: Notify::new(),
+            sieve: sieve::Sieve::default(),
             large_parts: Semaphore::new(MAX_LARGE_PARTS),
         }
     }
@@ -498,7 +506,9 @@ impl Changes {
                 kept.oldest = lost + 1;
             }
             if !fresh.batch.records.is_empty() {
+                let before = kept.bytes;
                 kept.add(&mut fresh.batch, joined, time);
+                kept.added_bytes = kept.added_bytes.wrapping_add(kept.bytes.saturating_sub(before));
             }
             while kept.bytes > limit && kept.batches.len() > 1 {
                 let oldest = kept.batches.pop_front().expect("there are two");
@@ -531,16 +541,14 @@ impl Changes {
     /// so again and again: the writer wakes only this one, however many watches there are.
     pub fn relay(&self) -> usize {
         self.news.wait();
-        self.wake_all();
-        self.readers()
-    }
-
-    fn readers(&self) -> usize {
+        self.notifier.notify_all();
+        self.sift();
         self.watches.load(Ordering::SeqCst)
     }
 
-    /// Wakes all watches.
+    /// Wakes all watches and readers.
     pub fn wake_all(&self) {
+        self.sieve.wake_all();
         self.notifier.notify_all();
     }
 

@@ -83,12 +83,14 @@ impl KvMachine {
             None
         } else {
             let item = self.expired(database, key).expect("its deadline is reached");
+            self.shard.handover.is_silent = !self.has_history_of_expiry(database, key.bytes, &item);
             self.note_expiry(database, key.bytes, &item)
         };
         match rest {
             Some(rest) => self.set_item(index, database, key, rest),
             None => self.put_tombstone(index, database, key, written),
         }
+        self.shard.handover.is_silent = false;
     }
 
     #[cold]

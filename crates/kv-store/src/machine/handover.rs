@@ -21,6 +21,10 @@ use crate::keyspace::{Happening, due, is_hidden};
 pub(super) struct Handover {
     /// The expiries in frozen slots, each with its deadline. These slots get no further keys.
     held: Vec<(u64, ApplyEvent)>,
+    /// Whether the state was loaded while slots were frozen, so that `held` may lack some.
+    pub(super) is_partial: bool,
+    /// Whether the key that expires now stays out of the history.
+    pub(super) is_silent: bool,
     /// The last `Own` of this shard.
     gain: Option<Gain>,
 }
@@ -49,6 +53,32 @@ impl KvMachine {
             self.shard.handover.held.push((due, event));
         } else if reports {
             self.apply_events.push((self.index, event));
+        }
+    }
+
+    /// Whether the history gets the expiry of a key now, and not later or from another shard.
+    pub(super) fn has_history_of_expiry(&self, database: u8, key: &[u8], item: &Item) -> bool {
+        let Some(routes) = &self.shard.routes else { return true };
+        let due = if item.has_expired(self.time) { item.deadline } else { item.value.next_expiry() };
+        let is_frozen = routes.own.moving(Phase::Frozen).is_some_and(|open| open.slots.contains(slot(key)));
+        !is_frozen && !self.has_expired_at_source(database, key, item, due)
+    }
+
+    /// Notes in the history the held expiries that were due until `time`.
+    fn note_held_in_history(&mut self, time: u64) {
+        if std::mem::take(&mut self.shard.handover.is_partial) {
+            self.fresh.note_gap(self.index);
+        }
+        for (_, event) in self.shard.handover.held.iter().filter(|(due, _)| *due <= time) {
+            match event {
+                ApplyEvent::Expired { database, key, is_gone: true, .. } => {
+                    self.fresh.note_removed(self.index, *database, key, Happening::Expired);
+                }
+                ApplyEvent::Expired { database, key, .. } => {
+                    self.fresh.note_changed(self.index, *database, key)
+                }
+                _ => {}
+            }
         }
     }
 
@@ -88,7 +118,14 @@ impl KvMachine {
     /// Follows a change of the ownership by the present entry.
     pub(super) fn follow_handover(&mut self, former: &Ownership, own: &Ownership) {
         if let Some(frozen) = own.moving(Phase::Frozen).filter(|_| own.handover > former.handover) {
+            self.note_held_in_history(own.handover);
             self.note_due_in_history(&frozen.slots, own.handover);
+        } else if former.moving(Phase::Frozen).is_some() && own.moving(Phase::Frozen).is_none() {
+            // The move is aborted, or its target has named no time.
+            if own.handover == 0 || own.moving(Phase::Released).is_none() {
+                self.note_held_in_history(u64::MAX);
+            }
+            self.shard.handover.is_partial = false;
         }
         let handover = &mut self.shard.handover;
         if let Some(gained) = own.moving(Phase::Owned)

@@ -44,6 +44,7 @@ use bytes::Bytes;
 use kv_protocol::command::codec::DecodeError;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::{DatabaseCounts, Outcome};
+use kv_protocol::slots::Phase;
 use kv_values::budget::{Charge, Part};
 use kv_values::clock::Clock;
 use kv_values::tunable::Tunable;
@@ -213,6 +214,8 @@ impl KvMachine {
     /// Makes this state the one that its store shows, in place of another.
     fn take_over(&mut self) {
         self.load_routes();
+        self.shard.handover.is_partial =
+            self.shard.routes.as_ref().is_some_and(|it| it.own.moving(Phase::Frozen).is_some());
         self.note_source();
         self.note_settings();
         self.complete_census();

@@ -86,7 +86,9 @@ impl KvMachine {
     fn set(&mut self, index: u64, database: u8, key: HashedKey<'_>, value: HeldValue<'_>) -> u64 {
         if self.is_in_history(database, key.bytes) {
             if self.has_expired_keys(database)
-                && self.expired(database, key).is_some_and(|old| old.has_expired(self.time))
+                && self.expired(database, key).is_some_and(|old| {
+                    old.has_expired(self.time) && self.has_history_of_expiry(database, key.bytes, &old)
+                })
             {
                 self.fresh.note_removed(index, database, key.bytes, Happening::Expired);
             }
@@ -138,7 +140,7 @@ impl KvMachine {
     /// Whether the readers of this shard's history learn of the changes of a key.
     #[inline(always)]
     pub(super) fn is_in_history(&self, database: u8, key: &[u8]) -> bool {
-        !is_hidden(database, key) && !self.shard.is_foreign(key)
+        !is_hidden(database, key) && !self.shard.is_foreign(key) && !self.shard.handover.is_silent
     }
 
     /// Notes for watches and for `WATCH` that a key is gone which entry `written` has set.

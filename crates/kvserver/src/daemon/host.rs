@@ -86,7 +86,8 @@ impl Host for NodeHost {
         let prepared =
             prepared.applies_on_worker(kv_process::runtime::HOME).with_stall_timeout(STALL_TIMEOUT);
         let budget = budget_bytes(&config.settings, config.settings.max_memory);
-        let prepared = prepared.with_unapplied_memory((budget / UNAPPLIED_SHARE) as u64);
+        let most = if self.group.config.is_witness { WITNESS_UNAPPLIED_BYTES } else { usize::MAX };
+        let prepared = prepared.with_unapplied_memory((budget / UNAPPLIED_SHARE).min(most) as u64);
         let prepared = match config.settings.read_mode {
             LeaseUse::Never => prepared,
             LeaseUse::OnRequest | LeaseUse::Always => prepared.with_lease(),
@@ -197,6 +198,9 @@ const LITTLE_MEMORY_BYTES: usize = 64 << 20;
 
 /// The entries that a follower has not applied take at most this part of the memory budget.
 const UNAPPLIED_SHARE: usize = 4;
+
+/// The most memory for such entries on a witness.
+const WITNESS_UNAPPLIED_BYTES: usize = 8 << 20;
 
 /// The entries in flight to one follower take at most this part of the memory budget. The leader
 /// holds a copy of them until the socket takes it, and so does the follower until it appends them.

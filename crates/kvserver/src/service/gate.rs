@@ -96,7 +96,7 @@ impl Gate {
         let method = call.method();
         let needs_data = |name| !AT_WITNESSES.contains(&name) && (name, method) != ("Kv", "Status");
         if self.is_witness && service.strip_prefix("moon.kv.").is_some_and(needs_data) {
-            return Err(Status::not_executed(Code::Unavailable, "this node is a witness: ask a data node"));
+            return Err(Status::not_executed(Code::Unavailable, kv_protocol::wire::ASK_A_DATA_NODE));
         }
         let claim = match identity(cx) {
             Some(Identity::User(claim)) => claim,
@@ -109,6 +109,10 @@ impl Gate {
         };
         match FOR_USERS.iter().find(|row| (row.0, row.1) == (service, method)) {
             None => Err(denied("this method needs the cluster secret".to_owned())),
+            // A witness knows only the password of its configuration file.
+            Some((.., Needs::Password)) if self.is_witness && self.auth.has_other_leader() => {
+                current_rights(&self.auth, cx, claim).map(drop)
+            }
             // The user may be new, and this node may be behind.
             Some((.., Needs::Password)) if known_rights(&self.auth, cx).is_ok() => Ok(()),
             Some((.., Needs::Password)) => current_rights(&self.auth, cx, claim).map(drop),

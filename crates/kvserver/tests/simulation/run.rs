@@ -58,6 +58,8 @@ pub(crate) struct Run {
     pub(crate) evicts: bool,
     /// The setting `strict_ports`.
     pub(crate) has_strict_ports: bool,
+    /// Whether the history of a node has room for all changes of the run.
+    pub(crate) keeps_history: bool,
     pub(crate) victims: Victims,
     is_silent: Spin<bool>,
     ended: Spin<Option<Duration>>,
@@ -169,13 +171,14 @@ fn start(seed: u64, archives: bool, size: Size) -> Run {
     let request_timeout = Duration::from_millis(pick(&[1500, 5000]));
     let (shards, nodes) = pick(&[(1, 3), (1, 3), (1, 3), (1, 5), (2, 3), (2, 3), (3, 3)]);
     let longest = Duration::from_millis(pick(&[1, 1, 5, 20]));
+    let history = pick(&["4KiB", "1MiB", "16MiB", "16MiB"]);
     let mut settings = vec![
         format!("request_timeout_ms={}", request_timeout.as_millis()),
         format!("tick_ms={}", pick(&[25, 50])),
         format!("read_mode={}", pick(&["quorum", "lease"])),
         format!("snapshot_log_bytes={}", pick(&["64KiB", "64KiB", "1MiB"])),
         format!("trailing_entries={}", pick(&[0, 16, 10_000])),
-        format!("watch_history_bytes={}", pick(&["4KiB", "1MiB"])),
+        format!("watch_history_bytes={history}"),
         format!("max_pipeline={}", pick(&[3, 1024])),
         "max_client_backlog_bytes=1MiB".to_owned(),
     ];
@@ -212,6 +215,7 @@ fn start(seed: u64, archives: bool, size: Size) -> Run {
         request_timeout,
         evicts,
         has_strict_ports,
+        keeps_history: history == "16MiB",
         victims: Victims::default(),
         is_silent: Spin::default(),
         ended: Spin::default(),

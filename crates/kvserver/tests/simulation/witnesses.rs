@@ -20,8 +20,8 @@ fn leave_newest_entries_to_witness(cluster: &Cluster, machine: &Machine) {
     away.iter().for_each(|machine| machine.crash());
     if let Some(mut client) = Client::connect(&leader) {
         // The long messages make the witness fetch a snapshot.
-        let request = format!("PUBLISH missed {}", "x".repeat(pick(&[10, 40_000])));
-        for _ in 0..pick(&[1, 10, 40]) {
+        let request = format!("PUBLISH missed {}", "x".repeat(pick(&[10, 40_000, 40_000])));
+        for _ in 0..pick(&[1, 10, 60]) {
             client.send(&request);
             drop(client.receive(cluster.settle_time()));
             pause(1..200);

@@ -142,6 +142,8 @@ pub use message::{
     RequestVote, VoteResponse,
 };
 #[cfg(feature = "replica")]
+pub(crate) use node::WITNESS_WINDOW_BYTES;
+#[cfg(feature = "replica")]
 pub(crate) use node::is_about_apply;
 pub use node::{Core, FORCED_TERM_GAP, Restored};
 pub use progress::ReplicationState;

@@ -166,7 +166,8 @@ impl<S: StateMachine> Replica<S> {
         progress: LoadProgress,
         log_memory: Option<u64>,
     ) -> Result<Prepared<S, D>, ReplicaError> {
-        let log_memory = log_memory.unwrap_or(LOG_MEMORY_BYTES);
+        let log_memory =
+            log_memory.unwrap_or(if machine.is_witness() { LOG_MEMORY_BYTES / 4 } else { LOG_MEMORY_BYTES });
         config.validate().map_err(ReplicaError::Config)?;
         let config = Arc::new(config);
         let opened = config.clone();

@@ -12,7 +12,7 @@ use std::time::Duration;
 use fiber_runtime::sync::channel;
 use fiber_runtime::{offload, time};
 
-use crate::core::{EntryId, NodeId, SnapshotMeta, Term};
+use crate::core::{EntryId, NodeId, SnapshotMeta, Term, WITNESS_WINDOW_BYTES};
 use crate::snapshot::{
     CHECKSUM_BYTES, ChunkRefusal, SnapshotAck, SnapshotChunk, SnapshotError, SnapshotFile, SnapshotStore,
     WINDOW_BYTES,
@@ -57,8 +57,9 @@ struct Window {
 }
 
 impl Window {
-    fn new(chunk_bytes: usize) -> Window {
-        let limit = (WINDOW_BYTES / chunk_bytes as u64).clamp(1, MAX_CHUNKS);
+    fn new(chunk_bytes: usize, is_to_witness: bool) -> Window {
+        let bytes = if is_to_witness { WITNESS_WINDOW_BYTES as u64 } else { WINDOW_BYTES };
+        let limit = (bytes / chunk_bytes as u64).clamp(1, MAX_CHUNKS);
         Window { chunks: limit.min(FIRST_CHUNKS), timeout_factor: 1, limit, round_trip: Duration::MAX }
     }
 
@@ -156,7 +157,8 @@ impl<D: Disk> Transfer<D> {
         // Sends the checksum first: a receiver that has a part of this very file needs only the
         // rest.
         let (mut offset, mut stalled) = (file.bytes() - CHECKSUM_BYTES, 0);
-        let (mut window, mut heard) = (Window::new(self.config.chunk_bytes), time::now());
+        let is_to_witness = self.shared.members().get(self.to).is_some_and(|member| member.witness);
+        let (mut window, mut heard) = (Window::new(self.config.chunk_bytes, is_to_witness), time::now());
         loop {
             let ack = match self.burst(&file, offset, &mut window)? {
                 Ok(ack) => ack,

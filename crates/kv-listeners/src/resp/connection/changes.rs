@@ -46,6 +46,7 @@ impl ClientConnection<'_> {
             result = Err(error);
         }
         self.server.statistics.note_call(self.connection, (spec, words), took, result.is_err());
+        self.follow_users()?;
         match result {
             Ok(reading) => {
                 let _changes = self.memory.account.charge(Part::Replies).of(reading.changes.as_bytes().len());
@@ -113,7 +114,6 @@ impl ClientConnection<'_> {
             self.buffer.extend_from_slice(&reader.finish());
         }
         self.hold_pushes(self.session.tracking.is_some());
-        self.follow_users()?;
         match end {
             Some(End::Disconnected) => Err(Disconnected),
             Some(End::Error) => Ok(Err("UNBLOCKED client unblocked via CLIENT UNBLOCK".to_owned())),

@@ -243,6 +243,7 @@ impl ClientConnection<'_> {
             // These wait for a leader, so the users of a node without one must not decide.
             Run::Local(
                 Local::Subscribe(_)
+                | Local::Changes
                 | Local::Cluster(Cluster::CountKeys | Cluster::GetKeys)
                 | Local::Config(Config::Set)
                 | Local::Acl(Acl::SetUser | Acl::DelUser | Acl::List | Acl::Users | Acl::GetUser | Acl::DryRun),

@@ -1,14 +1,11 @@
 //! Reads the history for `CHANGES`: the keys of all databases, without their values.
 
-use kv_protocol::command::glob::{Matcher, literal_prefix};
+use kv_protocol::command::glob::Matcher;
 
-use super::{Batch, Changes, Compacted, Kind};
+use super::{Changes, Compacted, Kind};
 
 /// Bytes of a packed change before its key: revision, database, happening and the key's length.
 const HEAD_BYTES: usize = 8 + 1 + 1 + 4;
-
-/// From this number of waiting readers on, they search a batch instead of reading it.
-const MANY_READERS: usize = 16;
 
 /// What has happened to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,20 +122,22 @@ impl Changes {
     /// # Errors
     /// If changes from `from` on are gone.
     pub fn list(&self, from: u64, end: u64, selection: Selection<'_>) -> Result<(Listing, u64), Compacted> {
-        let prefix = selection.pattern.filter(|_| self.readers() >= MANY_READERS).map(literal_prefix);
+        let mut permit = None;
         let mut listing = Listing::default();
         let mut matcher = Matcher::default();
         let mut next = from;
         while let Some(batch) = self.batch_from(next)?.0.filter(|_| next < end) {
             let first = batch.records.partition_point(|record| record.revision < next);
-            let is_needed = prefix.as_ref().is_none_or(|prefix| batch.may_have(prefix));
             let mut revision = 0;
-            for record in &batch.records[if is_needed { first } else { batch.records.len() }..] {
+            for record in &batch.records[first..] {
                 let is_full = listing.len() >= selection.count || listing.bytes.len() >= selection.bytes;
                 if record.revision >= end || is_full && record.revision != revision {
                     return Ok((listing, record.revision.min(end)));
                 }
                 revision = record.revision;
+                if permit.is_none() && listing.bytes.len() >= 2 * selection.bytes {
+                    permit = Some(self.large_parts.acquire());
+                }
                 let key = batch.key(record);
                 matcher.count(HEAD_BYTES + key.len());
                 let (happening, key) = match record.kind {
@@ -152,26 +151,5 @@ impl Changes {
             next = batch.last_revision() + 1;
         }
         Ok((listing, end.max(from)))
-    }
-}
-
-impl Batch {
-    /// Whether it has a flush, or a key that begins with `prefix`. The first call sorts the keys,
-    /// so that a reader whose keys have not changed costs one search.
-    fn may_have(&self, prefix: &[u8]) -> bool {
-        let key = |position: &u32| self.key(&self.records[*position as usize]);
-        if self.records.len() > super::JOINED_BYTES {
-            // Sorting them would hold the worker for too long.
-            return true;
-        }
-        let sorted = self.sorted.get_or_init(|| {
-            let mut sorted = Vec::from_iter(0..self.records.len() as u32);
-            sorted.sort_unstable_by_key(key);
-            sorted
-        });
-        // A flush has the empty key.
-        let next = sorted.get(sorted.partition_point(|position| key(position) < prefix));
-        next.is_some_and(|it| key(it).starts_with(prefix))
-            || sorted.first().is_some_and(|it| key(it).is_empty())
     }
 }

@@ -345,13 +345,15 @@ fn print_config(config: &Config) {
     let mut text = String::new();
     for node in config.nodes.keys().filter_map(|id| config.member(*id)) {
         let shown = |address: String| if address.is_empty() { "-".to_owned() } else { address };
-        let resp = shown(node.resp);
+        let is_witness = config.is_witness(node.id);
+        let resp = shown(if is_witness { String::new() } else { node.resp });
         let http = shown(node.http);
         text += &format!("node {}: rpc {}, resp {resp}, http {http}", node.id, node.rpc);
         if config.settings.advertised.get(&node.id).is_some_and(|address| !address.is_listened_on) {
             text += &format!(", listen {}", config.nodes[&node.id].rpc.ip());
         }
         text.extend(config.settings.zones.get(&node.id).map(|zone| format!(", zone {zone}")));
+        text.extend(is_witness.then_some(", witness"));
         text.push('\n');
     }
     show(&(text + &config.settings.lines()));

@@ -11,6 +11,7 @@ use crate::client::{Client, Value};
 use crate::draw::{below, one_in, pause, pick};
 use crate::run::{Run, TAGS};
 use crate::simulate::{SETTLE_TIME, concurrently, within};
+use crate::trace;
 
 /// No other workload uses it, so it can be flushed.
 const DATABASE: usize = 7;
@@ -43,7 +44,7 @@ fn write(run: &Run, writes: &Spin<Writes>) {
     let mut ask = |request: String| session.ask(&format!("SELECT {DATABASE}\n{request}"));
     for number in (0..).take_while(|_| run.is_on()) {
         let key = name(number);
-        let expiry = if one_in(3) { format!("PX {}", 200 + below(3000)) } else { String::new() };
+        let expiry = if one_in(3) { format!("PX {}", pick(&[20, 200, 3000])) } else { String::new() };
         writes.lock(|writes| writes.begun = number + 1);
         if let Outcome::Done(_) = ask(format!("MULTI\nSET {key} 1 {expiry}\nRPUSH {key}-twin 1\nEXEC")) {
             writes.lock(|writes| writes.acknowledged.push((number, key)));
@@ -70,6 +71,9 @@ struct Reader<'a> {
     /// The first pair that has begun after the first cursor, and the keys written since that.
     first_pair: usize,
     written: Vec<String>,
+    removed: BTreeSet<String>,
+    /// How often nodes had started before the first fault.
+    starts: u64,
 }
 
 impl<'a> Reader<'a> {
@@ -85,6 +89,8 @@ impl<'a> Reader<'a> {
             copy: None,
             first_pair: 0,
             written: Vec::new(),
+            removed: BTreeSet::new(),
+            starts: trace::count("recovered"),
         }
     }
 
@@ -129,6 +135,7 @@ impl<'a> Reader<'a> {
             self.cursor = Some(self.ask("CHANGES $")?.items()[0].text().to_owned());
             self.first_pair = self.writes.lock(|writes| writes.begun);
             self.written.clear();
+            self.removed.clear();
             self.copy = None;
         }
         if self.copy.is_none() {
@@ -162,6 +169,7 @@ impl<'a> Reader<'a> {
                 let is_possible = happening == "deleted"
                     || has_ttl && (happening == "expired" || happening == "evicted" && self.run.evicts);
                 assert!(is_possible, "a reader of changes hears that {key} is {happening}");
+                assert!(self.removed.insert(key.to_owned()), "a reader of changes loses {key} twice");
                 self.copy.iter_mut().for_each(|copy| copy.retain(|other| other != key));
             }
         }
@@ -176,6 +184,11 @@ impl<'a> Reader<'a> {
             let reply = client.receive(self.run.longest_request()).ok()?;
             if reply.error_code() == Some("HISTORYGONE") {
                 tracing::debug!(?reply, "a reader of changes falls behind");
+                // A node that loads a snapshot lacks the changes before it.
+                let has_restarts = trace::count("recovered") > self.starts;
+                let is_possible =
+                    !self.run.keeps_history || has_restarts || trace::count("installed a snapshot") > 0;
+                assert!(is_possible, "{client} has all changes, and answers {reply:?}");
                 self.cursor = None;
                 return None;
             }

@@ -9,18 +9,25 @@ use crate::core::progress::{Progress, ReplicationState};
 use crate::core::run::Run;
 use crate::core::types::{Entry, EntryId, Index, NodeId};
 
+/// The most bytes of entries, and of a snapshot, that are in flight to a witness. They take about
+/// three times as much of its memory.
+pub(crate) const WITNESS_WINDOW_BYTES: usize = 4 << 20;
+
 /// Sends appends to one peer.
 pub(super) struct Sender<'a> {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
     pub(super) term: u64,
     pub(super) config: &'a Config,
+    pub(super) is_to_witness: bool,
 }
 
 impl Sender<'_> {
     /// Sends the entries that the peer lacks and for which its window has room.
     pub(super) fn send_appends(&self, log: &Log, progress: &mut Progress, effects: &mut Vec<Effect>) {
-        let (messages, bytes) = (self.config.max_inflight_messages, self.config.max_inflight_bytes);
+        let most_bytes = if self.is_to_witness { WITNESS_WINDOW_BYTES } else { usize::MAX };
+        let (messages, bytes) =
+            (self.config.max_inflight_messages, self.config.max_inflight_bytes.min(most_bytes));
         while progress.may_send(messages, bytes) {
             let last = log.last().index;
             let unverified =

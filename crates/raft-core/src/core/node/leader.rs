@@ -399,7 +399,14 @@ impl Core {
         }
         let RoleState::Leader(leader) = &mut self.role else { return };
         for (peer, progress) in &mut leader.peers {
-            let sender = Sender { from: self.config.id, to: *peer, term: self.term, config: &self.config };
+            let is_to_witness = self.members.current().get(*peer).is_some_and(|member| member.witness);
+            let sender = Sender {
+                from: self.config.id,
+                to: *peer,
+                term: self.term,
+                config: &self.config,
+                is_to_witness,
+            };
             sender.send_appends(&self.log, progress, &mut self.effects);
         }
     }
@@ -457,7 +464,14 @@ impl Core {
             // without entries follows them, and its answer shows which is the case.
             progress.paused = progress.probed_bytes() > max_repeated;
             let is_streaming = progress.state == ReplicationState::Replicate;
-            let sender = Sender { from: self.config.id, to: from, term: self.term, config: &self.config };
+            let is_to_witness = self.members.current().get(from).is_some_and(|member| member.witness);
+            let sender = Sender {
+                from: self.config.id,
+                to: from,
+                term: self.term,
+                config: &self.config,
+                is_to_witness,
+            };
             if progress.state == ReplicationState::Snapshot {
                 // The peer may have restarted, and would take heartbeats alone for an idle leader.
                 sender.send_commit_index(&self.log, progress, &mut self.effects);

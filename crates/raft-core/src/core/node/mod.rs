@@ -27,6 +27,8 @@ mod output;
 mod stalls;
 mod witness;
 
+#[cfg(feature = "replica")]
+pub(crate) use appends::WITNESS_WINDOW_BYTES;
 pub use forced::FORCED_TERM_GAP;
 #[cfg(feature = "replica")]
 pub(crate) use stalls::is_about_apply;

@@ -10,9 +10,11 @@
 //! A witness cannot take a snapshot, so it asks its leader for one. The request is the answer to a
 //! heartbeat, with a token of [`stalls`](super::stalls).
 
+use bytes::Bytes;
+
 use crate::core::membership::Member;
 use crate::core::message::{Body, HeartbeatResponse, ReadToken};
-use crate::core::types::{EntryId, Index, NodeId};
+use crate::core::types::{EntryId, EntryKind, Index, NodeId};
 
 use super::stalls::{INDEX, WANTS_SNAPSHOT};
 use super::{Core, RoleState};
@@ -88,6 +90,10 @@ impl Core {
         if let RoleState::Leader(leader) = &mut self.role {
             leader.snapshot_requests.retain(|(id, _)| *id != from);
             leader.snapshot_requests.push((from, wanted));
+            if wanted == end && leader.transferring().is_none() {
+                // The witness has lost a snapshot of the whole log, and only a newer one replaces it.
+                self.append(EntryKind::Noop, Bytes::new());
+            }
         }
     }
 
