@@ -55,6 +55,10 @@ def kvctl(*words: object) -> None:
     subprocess.run(["kvctl", "-f", "0.conf", "--timeout-ms", "30000", *map(str, words)], check=True, stdout=subprocess.DEVNULL)
 
 
+def await_nodes() -> None:
+    wait_until("all nodes serve", lambda: all(connect(0, node).ping() and connect(0, node).dbsize() >= 0 for node in range(3)))
+
+
 def write() -> None:
     clients = [connect(0, node, db) for node in range(3) for db in (0, 3)]
     for number in itertools.takewhile(lambda _: not is_over.is_set(), itertools.count()):
@@ -82,12 +86,12 @@ def inject_faults() -> None:
     start_node(0, leader)
     start_readers()
     for node in range(3):
-        kvctl("health", "--wait", "30s")
+        await_nodes()
         processes[0, node].terminate()
         processes[0, node].wait()
         start_node(0, node)
         await_writes()
-    kvctl("health", "--wait", "30s")
+    await_nodes()
     kvctl("shard", "enable")
     kvctl("shard", "add", "127.0.0.1:21923")
     kvctl("shard", "rebalance")
@@ -130,7 +134,7 @@ def main() -> None:
         Path(f"{shard}.conf").write_text("\n".join(lines))
         for node in range(count):
             start_node(shard, node)
-    kvctl("health", "--wait", "30s")
+    await_nodes()
     connect(0, 0).set("earlier", "than the readers")
     start_readers()
     wait_until("the first cursors", lambda: copied() and connect(0, 0).exists("{audit}cursor"))

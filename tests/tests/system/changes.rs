@@ -67,8 +67,7 @@ fn each_change_says_what_has_happened() {
     let moved = reader.read("");
     assert!(moved.contains("0 a deleted") && moved.contains("2 a written"), "{moved}");
     run(&mut writer, "SWAPDB 2 3");
-    let swapped = reader.read("");
-    assert!(swapped.contains("2 a deleted") && swapped.contains("3 a written"), "{swapped}");
+    assert_eq!(reader.read(""), "2 0-16383 flushed, 3 a written");
 
     run(&mut writer, "FLUSHALL");
     assert_eq!(reader.read(""), "3 0-16383 flushed");
@@ -115,6 +114,22 @@ fn a_wait_ends_with_its_timeout_with_client_unblock_and_with_its_client() {
     await_blocked(&mut admin, 1);
     drop(reader);
     await_blocked(&mut admin, 0);
+}
+
+#[test]
+fn a_waiting_reader_passes_more_changes_of_other_keys_than_the_history_keeps() {
+    let cluster = Cluster::start(&Options::nodes(1).set("watch_history_bytes", "1MiB"));
+    let mut writer = cluster.client(0);
+    let [mut waiting, mut unblocked] = [(); 2].map(|()| Reader::new(cluster.client(0)));
+    let id = call(&mut unblocked.0, "CLIENT ID");
+    waiting.send("BLOCK 0 MATCH order:?");
+    unblocked.send("BLOCK 0 MATCH order:?");
+    await_blocked(&mut writer, 2);
+    (0..1000).for_each(|_| run(&mut writer, &format!("SET other {}", "x".repeat(3000))));
+    run(&mut writer, &format!("CLIENT UNBLOCK {id}"));
+    assert_eq!(unblocked.receive(), "");
+    run(&mut writer, "SET order:10 1; SET order:1 1");
+    assert_eq!([waiting.receive(), unblocked.read("MATCH order:?")], ["0 order:1 written"; 2]);
 }
 
 #[test]

@@ -160,7 +160,7 @@ fn clients_never_meet_the_witness_and_the_operator_does() {
     cluster.kill(WITNESS);
     let degraded =
         wait_for("a verdict", TIMEOUT, || Some(verdict(&cluster, 0)).filter(|it| it["spare_voters"] == 0));
-    assert!(degraded["problems"].to_string().contains("node 2, a witness,"), "{degraded}");
+    assert!(degraded["problems"].to_string().contains("Node 2, a witness,"), "{degraded}");
 
     // The own file of node 1 does not know that node 2 is a witness.
     cluster.start_node(WITNESS);

@@ -89,7 +89,7 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
             &["forward", "verdict"],
             &["auth", "shards"],
             &["drift", "topology"],
-            &["status"],
+            &["changes", "status"],
         ],
     ),
     ("kv-listeners", &[&["api", "listener"], &["http", "resp"], &["backend"]]),

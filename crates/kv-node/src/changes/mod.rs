@@ -44,7 +44,7 @@ pub enum FeedError {
     /// No node has the next changes. The text says why.
     Gone(&'static str),
     OtherCluster,
-    /// The same cursor may be served later.
+    /// The cursor may be served later.
     Refused(Error),
 }
 

@@ -24,7 +24,7 @@
 //! | [`upkeep`] | the part of the rules by which a leader keeps the list true |
 //! | [`refusals`] | the part that says which directories must not be used |
 //! | [`claims`] | the part by which the claims of stand-ins spread and end |
-//! | [`witnesses`] | the part that says who may be a witness, and records it |
+//! | [`witnesses`] | the part that says who may be a witness |
 //! | [`gate`] | which Raft messages reach the replica |
 //! | [`notes`] | the small files beside the log |
 //! | [`start`] | one start of a directory, as the notes record it |

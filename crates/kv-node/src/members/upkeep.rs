@@ -8,11 +8,11 @@
 use std::time::Duration;
 
 use kv_protocol::command::FIRST_APPLICATION_VERSION;
-use kv_protocol::command::since::{DIRECTORIES_SINCE, lowest_version};
+use kv_protocol::command::since::{DIRECTORIES_SINCE, WITNESSES_SINCE, lowest_version};
 use raft_core::core::{FORCED_TERM_GAP, Member, Membership, NodeId, Standing};
 
 use super::facts::{Data, Facts, NodeInfo, Peer, is_majority, is_recorded, recorded_address};
-use super::witnesses;
+use super::witnesses::lacks_data_voters;
 
 /// The delay after a start before an upgraded cluster records facts about itself. Until then, nodes
 /// that are compared have equal logs.
@@ -46,7 +46,7 @@ pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkee
         addresses(facts, data, peers),
         directories(facts, data, peers),
         upgrade(facts, data, peers),
-        witnesses::upkeep(facts, data, peers),
+        witnesses(facts, data, peers),
         zones(facts, data, peers),
     ];
     let rank = |step: &Upkeep| match step {
@@ -55,6 +55,39 @@ pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkee
         Upkeep::Done => 2,
     };
     steps.into_iter().min_by_key(rank).unwrap_or(Upkeep::Done)
+}
+
+/// Records one member that has become a witness or a data node.
+fn witnesses(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
+    let own = facts.own;
+    let mut step = Upkeep::Done;
+    for member in data.members.members() {
+        let node =
+            if member.id == own.id { Some(own) } else { process(data, peers, member.id).map(|it| it.node) };
+        let Some(node) = node.filter(|node| data.counts(node) && node.is_witness != member.witness) else {
+            continue;
+        };
+        let mut member = member.clone();
+        member.witness = node.is_witness;
+        member.priority = 0;
+        // A member that was added as a witness has no recorded Redis port.
+        if let (Some(recorded), Some(named)) = (member.addresses.get_mut(1), node.addresses.get(1))
+            && recorded.is_empty()
+        {
+            recorded.clone_from(named);
+        }
+        let text =
+            format!("node {} is a {}", member.id, if member.witness { "witness" } else { "data node" });
+        let mut next = data.members.clone();
+        next.set(member);
+        // The node ends by itself if it must not be a witness.
+        let is_allowed = lowest_version(&next) >= WITNESSES_SINCE && !lacks_data_voters(&next);
+        if is_allowed || !node.is_witness {
+            return Upkeep::Record(next, text);
+        }
+        step = Upkeep::Later;
+    }
+    step
 }
 
 /// The process that is member `id`: one with the directory that counts before any other, and then

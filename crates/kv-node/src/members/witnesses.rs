@@ -4,11 +4,10 @@
 //! the list of members. A witness that is not recorded yet is safe: to the others it is a node that
 //! loads. So these rules only keep an operator from building a cluster that cannot serve.
 
-use kv_protocol::command::since::{WITNESSES_SINCE, lowest_version};
+use kv_protocol::command::since::WITNESSES_SINCE;
 use raft_core::core::{Member, Membership, NodeId};
 
-use super::facts::{Data, Facts, NodeInfo, Peer};
-use super::upkeep::{Upkeep, process};
+use super::facts::{Facts, NodeInfo};
 
 /// With fewer data voters, the loss of one machine would stop a cluster that has a witness.
 pub(super) const MIN_DATA_VOTERS: usize = 2;
@@ -22,7 +21,7 @@ fn data_voters(members: &Membership) -> usize {
     members.members().iter().filter(|member| will_vote(member) && !member.witness).count()
 }
 
-fn lacks_data_voters(members: &Membership) -> bool {
+pub(super) fn lacks_data_voters(members: &Membership) -> bool {
     members.members().iter().any(|member| will_vote(member) && member.witness)
         && data_voters(members) < MIN_DATA_VOTERS
 }
@@ -83,39 +82,6 @@ pub(super) fn objection_to_change(
             format!("a witness would have only one data voter beside it. Add a data node first{remedy}")
         })
     }
-}
-
-/// Records one member that has become a witness or a data node.
-pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
-    let own = facts.own;
-    let mut step = Upkeep::Done;
-    for member in data.members.members() {
-        let node =
-            if member.id == own.id { Some(own) } else { process(data, peers, member.id).map(|it| it.node) };
-        let Some(node) = node.filter(|node| data.counts(node) && node.is_witness != member.witness) else {
-            continue;
-        };
-        let mut member = member.clone();
-        member.witness = node.is_witness;
-        member.priority = 0;
-        // A member that was added as a witness has no recorded Redis port.
-        if let (Some(recorded), Some(named)) = (member.addresses.get_mut(1), node.addresses.get(1))
-            && recorded.is_empty()
-        {
-            recorded.clone_from(named);
-        }
-        let text =
-            format!("node {} is a {}", member.id, if member.witness { "witness" } else { "data node" });
-        let mut next = data.members.clone();
-        next.set(member);
-        // The node ends by itself if it must not be a witness.
-        let is_allowed = lowest_version(&next) >= WITNESSES_SINCE && !lacks_data_voters(&next);
-        if is_allowed || !node.is_witness {
-            return Upkeep::Record(next, text);
-        }
-        step = Upkeep::Later;
-    }
-    step
 }
 
 #[cfg(test)]
