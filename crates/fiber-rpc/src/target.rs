@@ -1,4 +1,13 @@
 //! Targets: where a channel finds its peer.
+//!
+//! A lookup takes as long as the resolver needs, and does not count against `connect_timeout`. A
+//! channel looks up all its names at the same time. After 250 ms without an answer, it tries the
+//! previous addresses of the name, and its other addresses. The previous answer also counts if the
+//! lookup fails. Calls wait for the first lookup of a name until their deadline.
+//!
+//! All fibers of a runtime share one lookup of a name at a time. If all callers have timed out, the
+//! answer serves the next caller within a minute, also on a new channel. The answer of a lookup
+//! that took a second or more is reused for as long as it took.
 
 use std::fmt;
 use std::net::SocketAddr;

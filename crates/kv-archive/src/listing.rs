@@ -8,6 +8,16 @@
 //! ```
 //!
 //! A skipped span was never listed. It counts as whole, and a replay through it checks that.
+//!
+//! | who | lists |
+//! |---|---|
+//! | `restore --at latest`, and a node that starts | the bases, and the log after the newest base of each timeline |
+//! | `restore` of another moment | also the log from the second base before it to the second after it, and at least a day after it; all, if the times of the bases are out of order |
+//! | `archive list`, `verify`, `prune`, and the writer once an hour | all objects, with one request for each 1,000; they keep a few names of each 1,000 in memory |
+//!
+//! With `--cluster`, no other cluster is listed. `kvctl` has 64 requests in flight, and reads about
+//! 64 MiB ahead. It retries for minutes. It shows its progress each second on a terminal, and else
+//! every ten seconds.
 
 use std::collections::BTreeMap;
 use std::io;

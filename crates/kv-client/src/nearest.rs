@@ -10,6 +10,15 @@
 //!          ◄───────────────────────────────────────
 //!            a read there fails or is late, or a survey finds no such node
 //! ```
+//!
+//! To measure the latencies, the client repeats one read three times at each node in the
+//! background. It does so after 16 reads, and at most every 5 s. It prefers a follower only if that
+//! saves 10 % of the leader's latency and at least 2 ms, so reads within one data centre usually
+//! stay at the leader. If the leader does not answer, the fastest other node gets the reads.
+//!
+//! At the chosen node, a read of one slot times out after four times the measured latency, and
+//! after at least 200 ms. After a timeout or a failure, the client sends its reads to the leader
+//! until the next measurement.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

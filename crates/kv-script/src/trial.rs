@@ -5,6 +5,8 @@
 //! then drops its changes, and runs it again on a thread without fibers.
 //!
 //! The limit is on turns and not on time, so that a pause of the thread costs only one turn.
+//!
+//! The hand-off costs more than a short script does. A long script loses its first milliseconds.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};

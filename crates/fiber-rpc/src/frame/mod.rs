@@ -7,7 +7,7 @@
 //!  +------------------------+------------------------------+--------------------------+
 //! ```
 //!
-//! `docs/libraries/rpc-protocol.md` describes the whole protocol, for authors of other clients.
+//! The crate's `docs/rpc-protocol.md` describes the whole protocol, for authors of other clients.
 //!
 //! The frame is that of KVstorageBaseRaft-cpp, with its fields 1 to 3 unchanged. There a reply is a
 //! bare message, without length or number. Here a reply is a frame as well, and the call id lets

@@ -167,7 +167,7 @@ fn document_shows_the_golden_bytes_and_every_number() {
     lines.extend((0..).map_while(Kind::from_wire).map(|kind| format!("| {} | {kind:?} | ", kind.to_wire())));
     lines.extend((0..=12).map(|number| format!("| {number} | {} |", Code::from_wire(number))));
     for line in lines {
-        assert!(DOCUMENT.contains(&line), "docs/libraries/rpc-protocol.md has no line {line}");
+        assert!(DOCUMENT.contains(&line), "docs/rpc-protocol.md has no line {line}");
     }
 }
 

@@ -174,6 +174,8 @@ mod time;
 mod transfer;
 
 #[doc = include_str!("../../docs/blocking-code.md")]
+#[doc = ""]
+#[doc = include_str!("symbols.md")]
 pub mod guide {}
 
 pub use crate::engine::fiber::plain_calls::disabled;
@@ -217,7 +219,7 @@ mod tests {
 
     /// The first column of the documented table.
     fn documented() -> BTreeSet<&'static str> {
-        let page = include_str!("../../docs/blocking-code.md");
+        let page = include_str!("symbols.md");
         let table = page.split("| Symbol | In a fiber | Outside a fiber |").nth(1).expect("it has the table");
         let rows = table.lines().skip(2).take_while(|line| !line.is_empty());
         rows.flat_map(|row| row.split('|').nth(1).unwrap_or_default().split('`').skip(1).step_by(2)).collect()

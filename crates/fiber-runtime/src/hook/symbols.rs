@@ -3,7 +3,7 @@
 //! Each family has a file or folder beside this one. Its `symbols.rs` defines the functions that
 //! libc has, and its other files do the work. A definition first asks whether the caller is in a
 //! fiber; if not, it makes the plain system call. A new symbol is listed in the `SYMBOLS` of its
-//! family and described in `docs/libraries/blocking-code.md`; a test compares the two.
+//! family and described in `symbols.md`; a test compares the two.
 //!
 //! Outside simulations, functions that never wait need no hook. After `shutdown` the kernel wakes
 //! the waiters as it does for threads: receives end with 0, sends with `EPIPE`, and `accept` with

@@ -1,6 +1,13 @@
 //! `MemoryThrottle`: makes writes wait while a node's memory grows beyond its formula. The node
 //! decides that from its resident size. A leader's clients wait before the executor, and any other
 //! node waits in apply, while its log still takes entries.
+//!
+//! If writes replace values faster than a snapshot or defragmentation frees them, the node slows
+//! the writes. Beyond 1.3 times the data, the used budget and 48 MiB, its resident size may grow by
+//! 8 MiB a second, and beyond 1.4 times by 2 MiB. With `max_memory`, that limit counts as the data.
+//! A leader then delays each batch of writes by up to a second, and a follower applies its log
+//! later. Reads at the leader do not wait, and neither do writes while the memory does not grow.
+//! `kv_memory_throttled_writes_total` counts the delays.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant};

@@ -3,6 +3,25 @@
 //!
 //! Once a cluster exists, the members are those of the *newest list*: the last one in the most
 //! recent log among this node and all that answer. The conf file never counts then.
+//!
+//! In general, a starting node asks all nodes that it knows from its log and its configuration
+//! file, all nodes that connect to it, and all nodes that the answers name. The most recent log
+//! among them decides who the members are. The node then follows the first row that applies.
+//! `/readyz` and `kvctl status` report what a node is waiting for.
+//!
+//! | its data directory | what the node learns | what the node does |
+//! |---|---|---|
+//! | empty | No node has data, and this node has `--join`. Or a running cluster connects to it. | It waits. |
+//! | empty | All nodes of the configuration file answer, have no data, and name the same nodes. | It bootstraps a cluster. |
+//! | empty | No node has data, and some nodes do not answer. | It waits, and names these nodes. |
+//! | empty | It is not a member. | With `--join` it waits to be added. Otherwise it refuses to start. |
+//! | empty or damaged | Another process runs as this member. | It waits. |
+//! | empty or damaged | A majority of the voters have their data. | It joins without a vote. |
+//! | empty or damaged | The cluster has two voters, and all other members have their data. | It joins, and votes for the other voter. |
+//! | empty or damaged | Fewer voters have their data. | It waits for a recovery. |
+//! | has data | The directory is an old copy, belongs to another cluster, or is a second recovered survivor. | It exits. |
+//! | has data | The members know this node with another data directory. | It does not vote until the leader has recorded this directory. |
+//! | has data | Anything else. | It serves clients. It warns if the configuration file names other nodes than the log. |
 
 use std::collections::BTreeSet;
 use std::time::Duration;

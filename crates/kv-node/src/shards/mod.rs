@@ -45,6 +45,21 @@
 //! the open move, revises the map, and aligns the records of the shards with the map. Before it
 //! aligns them, it waits until all permits have expired. A *permit* lets a node serve for four
 //! seconds after it has asked other shards for a newer map (`kv-protocol/src/slots/permit.rs`).
+//!
+//! # Sizes of a move
+//!
+//! A move has up to 2,048 slots, and up to 256 MiB or a sixteenth of the source, whichever is more.
+//! It has at most an eighth of the target's `max_memory`, but always at least one slot. One round
+//! trip carries up to 5 MiB or 20,000 keys and elements, and less if the link or the target is
+//! slow. A large value is sent once, followed only by its edits and renames. The bound on the
+//! freeze is derived from the measured speed of the target.
+//!
+//! # The map of a node
+//!
+//! A node answers `CLUSTER SLOTS`, `CLUSTER NODES` and `MOVED` from its own copy of the slot map,
+//! in which each new leader records itself. It asks another shard only if that shard has no leader
+//! or is the target of a migration, or if shard 0 is down. `CLUSTER SHARDS` asks all shards for
+//! their offsets.
 
 mod admission;
 pub mod clerks;

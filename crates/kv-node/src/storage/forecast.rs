@@ -16,6 +16,12 @@
 //! A limit that depended on the free space alone would let writers run at full speed first, and
 //! nearly stop them for the rest of a long snapshot. A delay is at most 1 s, because a timeout is
 //! no better than a refusal.
+//!
+//! | the log is limited by | whose log counts |
+//! |---|---|
+//! | the free space, less the rest of the snapshot and a reserve of an eighth of a snapshot and 32 MiB | The leader's and each follower's. A follower does not count if its disk is full or far below the formulas, or if its snapshots fail or hang. |
+//! | twice the data and 4 `snapshot_log_bytes` | The leader's. |
+//! | the time of its replay | The leader's. |
 
 use std::time::Duration;
 

@@ -13,6 +13,9 @@
 //! Free bytes do not show everything: a quota does not show in them, and on a copy-on-write disk
 //! even an overwrite needs room. So a node keeps a file `ballast`. When the file system refuses a
 //! write, the node removes that file, and counts as full until it can make the file again.
+//!
+//! Only a snapshot makes room. The log reserves space for a batch before it touches durable data,
+//! so it can wait and retry.
 
 use std::io;
 use std::path::Path;

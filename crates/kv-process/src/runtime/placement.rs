@@ -10,6 +10,14 @@
 //!
 //! A connection moves between two requests. A fiber cannot change its worker, so a second fiber
 //! serves the connection meanwhile.
+//!
+//! | When | The node |
+//! |---|---|
+//! | a worker with clients is awake for 85 % of 0.2 s, and the workers in use for 50 % on average | doubles the number of workers in use. From four on, the first worker gets no clients. |
+//! | half of the workers would be awake for less than 70 % of a second | halves it |
+//!
+//! A connection that is opened beside 1,024 others, or subscribes beside 64 others, stays on any
+//! worker. A node whose workers together get less than 85 % of a core takes no further worker.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -15,6 +15,8 @@
 //!   reply       request ID what a blocked client has taken, until its node has it
 //!   staged      number     a collection that `kvctl` has loaded in part, see `load`
 //! ```
+//!
+//! These data are keys so that snapshots and the log need no format for them.
 
 use bytes::Bytes;
 use smallvec::SmallVec;

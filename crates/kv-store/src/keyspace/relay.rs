@@ -1,6 +1,11 @@
 //! `Relay`: the latest [events](super::apply_events) of a shard, for the clients of other shards'
 //! nodes. Each node of the shard keeps them, so a reader goes on at another one after a failover.
 //! A reader gets only the events that its own clients [need](super::interest).
+//!
+//! Pub/sub messages go through the log of the publisher's shard. Scripts and transactions publish
+//! where their keys are, so subscribers need all shards anyway. Blocked clients and client-side
+//! caches use the same path. A node with such clients keeps a registration and an open call in each
+//! shard.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -3,6 +3,10 @@
 //! The state hash of a whole string depends on its key and its revision, so each `EXPIRE` or
 //! `RENAME` reads all of it. That of pieces is a sum that is kept. An uncut string has the sum, and
 //! `GET` still copies nothing.
+//!
+//! All releases must agree on the hash of a whole string. So a string above 64 KiB becomes uncut at
+//! its first new TTL or name. It stays in one allocation until it is changed in part, or until a
+//! snapshot loads it with more than 4 MiB. `GET` copies a string that is cut.
 
 use std::sync::OnceLock;
 

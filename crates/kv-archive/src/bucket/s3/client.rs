@@ -2,6 +2,16 @@
 //!
 //! The signature and the session token are in the URL of a request. So no URL enters an error,
 //! and what a server says is searched for them.
+//!
+//! | event | what happens |
+//! |---|---|
+//! | No connection, 20 s without a byte, status 408, 429 or 5xx except 501, throttling with any status, an error in the body of a status 200 | The request is retried with backoff. A node gives up after 5 attempts. `kvctl` warns and retries for 5 minutes, unless the server has never answered. |
+//! | The answer to the end of a multipart upload is lost, and the retry gets `NoSuchUpload` | The object is read back. The upload has succeeded if the object has its bytes. |
+//! | The server names another region | The request is signed for that region. The address in a redirect is never followed. |
+//! | A request is refused, and the server's clock differs by more than a minute | Requests are signed with the server's time. |
+//! | Any other refusal | The request fails with the server's code and message. |
+//! | A download breaks off | The download continues at that byte, and fails if the object has been replaced meanwhile. |
+//! | An object is larger than 8 MiB | It is a multipart upload, with one part in memory. Parts have 8 MiB up to 39 GiB, and then grow to 256 MiB. An object has at most 523 GiB. |
 
 use std::io;
 use std::sync::atomic::AtomicBool;

@@ -7,6 +7,9 @@
 //! | lie on both sides of it, or are not known | runs on |
 //!
 //! All times are milliseconds. Dates count from 1970.
+//!
+//! A majority decides because expiry cannot be undone, and one clock may be wrong. So the first
+//! command of a term waits for a round trip to the followers.
 
 /// Times that differ by no more than this count as equal. No such step is a jump.
 pub(super) const TOLERANCE_MS: u64 = 1000;

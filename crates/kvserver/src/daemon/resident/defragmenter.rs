@@ -12,6 +12,13 @@
 //! A pass copies only the blocks of sparse areas, because copying everything would free memory only
 //! at the end. Separate slabs for values would add a lookup to every read, and would not cover
 //! pages and trees.
+//!
+//! A pass copies an eighth of the data at a time, in steps of half a millisecond. If it can free
+//! little, the fiber rests for up to 20 s, or until the unused memory grows. Listing and returning
+//! the pages holds a worker for a time that grows with the data. A pass skips the parts of a
+//! collection that a snapshot shares. In a large collection that clients are writing, each step
+//! holds the leader's writes for one commit and 4 ms, which counts toward the fiber's 8 % of a
+//! worker.
 
 use std::time::Duration;
 

@@ -13,6 +13,10 @@
 //! no lock. All work on entries and objects is done on the blocking pool, and no write of a client
 //! waits for it. `lineage` recognises copies of a node, `checks` finds nodes with another archive,
 //! `horizon` says how far retention may go, and `orders` has the requests of `kvctl archive base`.
+//!
+//! The archive has no manifest: the names of the objects say what can be restored. A writer
+//! continues a timeline only if its log has the last archived entry, so a recovery cannot mix two
+//! histories.
 
 mod audit;
 mod checks;

@@ -29,6 +29,13 @@
 //! A trial follows an entry that no log has, and has the last term that its sender has led. So an
 //! earlier release rejects it, as it rejects a late append. That rejection counts as the echo.
 //! An echo has term 0, so that no node can take its sender for a leader.
+//!
+//! # Why an idle leader tries its links
+//!
+//! A commit that stands still would not show whether a link or the followers' disks are at fault.
+//! Neither would it show a fault on the way of forwarded writes, or the end of a fault. Trials cost
+//! 10 KiB in each direction every 2 s, and a link with a wrong MTU fails before the first large
+//! write.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

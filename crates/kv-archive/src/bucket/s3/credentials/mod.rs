@@ -9,6 +9,14 @@
 //! and would add 25 crates to the build, and `aws-creds` brings another HTTP client. The cost is
 //! that SSO works only through `credential_process`. The metadata service is never a fallback, so a
 //! missing key cannot select the wider role of the machine.
+//!
+//! Temporary keys are renewed five minutes before they expire, and when the server reports that
+//! they have expired. Token files are read again each time. If a renewal fails or gives expired
+//! keys, it is retried every 30 seconds. The last keys stay in use until the server refuses them,
+//! because AWS accepts them beyond their time during an outage of the metadata service. Without
+//! keys, a request is retried after any failure of the metadata service or the container's
+//! endpoint, and after `InvalidIdentityToken` from STS. Requests wait for each attempt, so a source
+//! that hangs delays the archive by its timeout: 5 seconds for STS, and at most 30.
 
 mod issuer;
 mod profiles;

@@ -8,6 +8,10 @@
 //!
 //! Numbers are varints. A value is `2 × code + 1` of an integer, or `2 × length` and its bytes.
 //! The header never changes, so an edit of one entry leaves the others as they are.
+//!
+//! A stream is compact only in memory. The log, snapshots and the state hash see plain records, so
+//! a read decodes its entries. Each node also derives an index of the pending entries by delivery
+//! time, for `XREADGROUP` with `CLAIM`, which costs about 40 bytes for each pending entry.
 
 use kv_protocol::command::codec::{put_varint, take_varint};
 use kv_protocol::decimal::digits;
