@@ -24,7 +24,7 @@ pub const MAX_BYTES: usize = 256 << 10;
 pub(crate) const MAX_MACHINE_BYTES: usize = 4 << 20;
 
 thread_local! {
-    /// The number of the turn of the program in progress, and its end.
+    /// The number of the running program's current turn, and the time at which that turn ends.
     static PRESENT: Cell<Option<(u32, Instant)>> = const { Cell::new(None) };
 }
 

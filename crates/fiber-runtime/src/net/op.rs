@@ -51,7 +51,8 @@ pub(crate) fn receive(
     let mut has_waited = socket_buffer;
     let attempt = || match attempt(libc::MSG_DONTWAIT) {
         WOULD_BLOCK if std::mem::replace(&mut has_waited, true) && is_shut_down(fd) => {
-            // The event will not come again, and the next receive is to end as well.
+            // The kernel does not repeat the event, so it is remembered for the next receive, which
+            // must end as well.
             reactor::remember_edge(fd);
             match attempt(0) {
                 WOULD_BLOCK => 0,
@@ -67,15 +68,15 @@ pub(crate) fn receive(
     })
 }
 
-/// Whether nothing can arrive any more. A socket of datagrams that is shut down ends the receives
-/// that wait with nothing, and says "would block" to those that do not: asked where a wait was in
-/// vain, for it is rarely so.
+/// Whether the socket is shut down, so that nothing can arrive any more. After a shutdown, a
+/// datagram socket returns no data to a blocking receive, but "would block" to a non-blocking one.
+/// That is rare, so this check is made only after a wait that has brought no data.
 #[cold]
 pub(super) fn is_shut_down(fd: RawFd) -> bool {
     is_any_shut_down(&mut [shutdown_of(fd)])
 }
 
-/// The question for [`is_any_shut_down`].
+/// Returns the poll entry with which [`is_any_shut_down`] checks a socket.
 pub(super) fn shutdown_of(fd: RawFd) -> pollfd {
     pollfd { fd, events: libc::POLLRDHUP, revents: 0 }
 }
@@ -99,9 +100,9 @@ fn drive_from(
     let mut find_deadline = Some(find_deadline);
     let mut limit = None;
     if let Some(stop) = cancel::stop_of_call() {
-        // A deadline is for what waits. A loop that polls would take its "would block" for the
-        // kernel's, and go on for ever. And rule R3: what a signal handler writes, to a descriptor
-        // that does not block, is written in a cancelled fiber, too.
+        // A deadline applies only to calls that wait. A polling loop would take the timeout's
+        // "would block" for that of the kernel, and never end. Also, by rule R3, a signal handler's
+        // write to a non-blocking descriptor must work in a cancelled fiber.
         let may_try = stop == Stop::TimedOut || interest == Interest::Write;
         let waits = !may_try
             || find_deadline.take().is_none_or(|find_deadline| limit.insert(find_deadline()).is_ok());
@@ -113,8 +114,8 @@ fn drive_from(
         }
     }
     if wait_first && let Some(find_deadline) = find_deadline.take() {
-        // A call that may not wait has to try. So has one that waited in vain, because an event may
-        // be on its way.
+        // A call that must not wait makes its attempt at once. A call whose wait has timed out
+        // makes it too, because an event may be about to arrive.
         if let Ok(deadline) = *limit.insert(find_deadline()) {
             match wait(fd, interest, deadline) {
                 Ok(()) | Err(Stop::TimedOut) => {}
@@ -223,7 +224,7 @@ pub(crate) unsafe fn sendmsg(
     })
 }
 
-/// A message of nothing but buffers.
+/// Returns a message header with buffers, but without an address or control data.
 pub(crate) fn plain_message(buffers: *mut iovec, count: usize) -> msghdr {
     // SAFETY: a msghdr of zeros is valid: no address, no buffers, no control data.
     let mut message: msghdr = unsafe { std::mem::zeroed() };
@@ -232,14 +233,15 @@ pub(crate) fn plain_message(buffers: *mut iovec, count: usize) -> msghdr {
     message
 }
 
-/// Whether the process or the system has no more to give: descriptors, or memory for sockets.
+/// Whether the error means that the process or the system has run out of descriptors, or of memory
+/// for sockets.
 pub(crate) fn is_shortage(errno: c_int) -> bool {
     matches!(errno, libc::EMFILE | libc::ENFILE | libc::ENOBUFS | libc::ENOMEM)
 }
 
-/// Accepts by `attempt`, which must not block. A shortage is reported after a pause: it is over
-/// when a descriptor is closed, and something, and a loop that goes on accepting at once would keep
-/// the very fibers from running that may.
+/// Accepts a connection by `attempt`, which must not block. A shortage of descriptors or memory is
+/// reported only after a pause. Otherwise a loop that retries at once would starve the fibers that
+/// could end the shortage by closing a descriptor.
 pub(crate) fn accept(
     fd: RawFd,
     find_deadline: impl FindDeadline,
@@ -257,15 +259,16 @@ pub(crate) fn accept(
     outcome
 }
 
-/// Connects by `attempt`, a `connect(2)` that must not block. If it goes on in the background,
-/// `outcome` says how it ended: asked when `poll(2)` says that it has.
+/// Connects by `attempt`, which is a `connect(2)` that must not block. If the connect continues in
+/// the background, `outcome` is called for its result when `poll(2)` reports its end.
 pub(crate) fn connect(
     fd: RawFd,
     find_deadline: impl FindDeadline,
     mut attempt: impl FnMut() -> isize,
     mut outcome: impl FnMut() -> Result<(), Stop>,
 ) -> Result<(), Stop> {
-    /// A Unix socket whose listener's queue is full says "try again", and no event says when.
+    /// The pause before a retry if the queue of a Unix socket's listener is full. The kernel has no
+    /// event for room in that queue.
     const FULL_QUEUE_NAP: Duration = Duration::from_millis(1);
 
     if let Some(stop) = cancel::stop_of_call() {
@@ -293,7 +296,7 @@ pub(crate) fn connect(
         sleep_until(time::now() + FULL_QUEUE_NAP)?;
     }
     loop {
-        // Readiness may be reported early, so ask.
+        // Readiness may be reported too early, so the socket is polled again.
         while !is_ready(fd, libc::POLLOUT)? {
             wait(fd, Interest::Write, deadline)?;
         }

@@ -1,10 +1,11 @@
-//! One client: read, decode, execute as one batch, send.
+//! `ClientConnection` serves one client: it reads requests, decodes them, executes them as one
+//! batch, and sends the replies.
 //!
 //! This file has the loop. `read` takes input, `permit` checks what a client may do, `planner`
 //! and `execute` turn the requests of a read into replies, and `send` brings these to the client.
 //!
-//! The fiber does one thing at a time. Only when the client does not take its replies, a
-//! [`Backlog`] sends them and reads on meanwhile.
+//! The connection's fiber does one thing at a time. If the client does not read its replies, a
+//! [`Backlog`] sends them and keeps reading requests meanwhile.
 
 mod changes;
 mod identity;
@@ -50,25 +51,25 @@ use super::state::ServerState;
 use crate::listener::Connection;
 use moves::Exit;
 
-/// Bytes of the first read, and of reads from a client that sends little.
+/// The size of the first read, and of each read from a client that sends little.
 const MIN_READ: usize = 4 * 1024;
 
-/// Bytes of the first read of a batch from a client that sends much.
+/// The size of the first read of a batch from a client that sends much.
 const MAX_READ: usize = 256 * 1024;
 
 /// The most bytes that a batch takes from the socket. The rest waits for the next batch.
 const BATCH_BYTES: usize = 2 * 1024 * 1024;
 
-/// A batch that took more input than this gives the buffer back instead of keeping it for the next.
+/// After a batch with more input than this, the connection frees its buffer instead of reusing it.
 const KEPT_INPUT: usize = 64 * 1024;
 
-/// Why a connection ends before the client wants it to. The client gets no error: the socket is
-/// gone or the time is over.
+/// The connection must end without an error reply, because its socket is closed or has timed out.
 struct Disconnected;
 
 /// Serves a client until it leaves, breaks the protocol or is cut off.
 pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Connection<Client>) {
-    // Before the login: without its declared password, `default` would admit any client.
+    // The users must be loaded before the login. Without its configured password, `default` would
+    // admit any client.
     let has_users = server.lifecycle.await_users();
     let login = Login::new(&server.access);
     connection.data.note_login(&login);
@@ -114,7 +115,7 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         client.output.error(refusal);
         client.session.quit = true;
     }
-    // Disconnected is the silent end; everything that wants a reply had one.
+    // `Disconnected` needs no handling: every request that can get a reply has got one.
     let _ = client.run_on_each_seat();
 }
 
@@ -131,34 +132,35 @@ struct ClientConnection<'a> {
     decoder: Decoder,
     buffer: BytesMut,
     read_bytes: usize,
-    /// The last read was short, so the next one is tried without `buffer`.
+    /// Whether the last read was short. The next read is then tried without `buffer`.
     was_short: bool,
-    /// The memory of the last plan.
+    /// The last plan, which is kept so that the next batch reuses its memory.
     spare: Option<Box<plan::Planned>>,
-    /// The row of the last request, if that has gone to the node as a command of its own.
+    /// The row of the last request, if that request went to the node as a single command.
     last_row: Option<planner::Row>,
-    /// When the request that is not complete began, and how many bytes of it have arrived.
+    /// When the incomplete request began, and how many of its bytes have arrived.
     partial: Option<(Instant, usize)>,
     output: Output,
     /// The code of the first error that was sent, for traces.
     first_error: Option<&'static str>,
-    /// What becomes of `output`.
+    /// Whether the replies in `output` are sent or dropped.
     replies: Replies,
-    /// Set for the rest of a batch when the users are known that the cluster has.
+    /// Whether the node is known to have the cluster's current users, for the rest of this batch.
     has_newest_users: bool,
-    /// `Access::knew_users` when the connection has last followed the users.
+    /// The value of `Access::knew_users` when the connection last checked for changed users.
     knew_users: bool,
     users_view: permit::UsersView,
-    /// There while the client does not take its replies. The connection counts as busy then.
+    /// Set while the client does not read its replies. The connection then counts as busy.
     backlog: Option<Backlog>,
-    /// There since the client has first asked for more than replies.
+    /// Set once the client has asked for data other than replies, such as pub/sub messages.
     push_handle: Option<PushHandle>,
-    /// There within a series of requests that subscribe and unsubscribe.
+    /// Set during a series of requests that subscribe or unsubscribe.
     barrier: Option<subscribe::Barrier>,
-    /// There while the pipeline has failed for some slots only.
+    /// Set while the pipeline has failed for some slots, and continues for the others.
     outage: Option<failure::Outage>,
     resend: resend::Resend,
-    /// Whether its push queue gets the commands of others.
+    /// Whether the client runs `MONITOR`, so that its push queue gets the commands of other
+    /// clients.
     is_monitoring: bool,
     memory: memory::Memory,
 }
@@ -188,7 +190,7 @@ impl ClientConnection<'_> {
         }
         let mut batch = Batch::default();
         loop {
-            // A short read has filled the batch already.
+            // A batch that is not empty was already decoded in place, from a short read.
             let outcome =
                 if batch.is_empty() { self.decoder.decode(&mut self.buffer, &mut batch) } else { Ok(()) };
             if !self.server.renames.is_empty() {
@@ -215,7 +217,8 @@ impl ClientConnection<'_> {
                 match (was_stranger, self.is_stranger()) {
                     (true, false) => self.decoder.keep(self.server.config.limits),
                     (false, true) => self.decoder.limit(access::STRANGER),
-                    // Each of its requests is a batch of its own.
+                    // Before the login, each request is a batch of its own, so the fiber yields
+                    // after each.
                     (true, true) => fiber_runtime::yield_now(),
                     (false, false) => {}
                 }
@@ -237,10 +240,12 @@ impl ClientConnection<'_> {
                 );
                 let mut text = format!("ERR {error}");
                 if self.is_stranger() && self.session.login.is_undecided(&self.server.access) {
-                    // The limits of a stranger may not apply to it.
+                    // The client may need no password, and then the limits before a login would not
+                    // apply.
                     text = access::NOT_READY.to_owned();
                 } else if self.is_stranger() {
-                    // Redis' words, which say that the password is missing.
+                    // These are the error texts of Redis, which show that the client has not logged
+                    // in.
                     text = text.replace("invalid multibulk", "unauthenticated multibulk");
                     text = text.replace("invalid bulk", "unauthenticated bulk");
                 }
@@ -259,7 +264,8 @@ impl ClientConnection<'_> {
             if is_waiting && !self.memory.account.is_evicted() {
                 self.read(&mut batch)?;
             } else {
-                // Reads of a single node wait for nothing.
+                // At a single node a read command never waits, so the fiber must yield to let other
+                // clients run.
                 fiber_runtime::yield_now();
             }
         }
@@ -274,23 +280,24 @@ impl ClientConnection<'_> {
         self.session.login.is_stranger()
     }
 
-    /// Marks that requests are executed. False when the server is stopping: then they must not be.
+    /// Marks the connection as executing requests. Returns false if the server is stopping, and the
+    /// requests must then not be executed.
     #[inline(always)]
     fn begin(&self) -> bool {
         if self.backlog.is_some() { !self.server.listener.is_stopping() } else { self.connection.begin() }
     }
 
-    /// Marks that every request has its reply, unless some of them still wait for the client.
+    /// Marks the connection as having answered all requests, unless replies still wait to be sent.
     fn pause(&self) {
         if self.backlog.is_none() {
             self.connection.end();
         }
     }
 
-    /// Lets go of a batch, and of the buffer if it was a large one.
+    /// Clears a batch, and frees the input buffer if the batch was large.
     fn forget(&mut self, batch: &mut Batch) {
         let large = batch.input_bytes() > KEPT_INPUT || self.buffer.capacity() > MAX_READ;
-        // The beginning of the next request would keep all of that buffer.
+        // The first bytes of the next request would keep the whole large buffer allocated.
         let keeps_less = large && self.buffer.len() <= batch.input_bytes() / 2;
         self.connection.data.note_input(0);
         batch.clear();

@@ -1,4 +1,4 @@
-//! Requests from bytes: the incremental RESP parser.
+//! `Decoder` is the incremental RESP parser, which turns bytes into requests.
 //!
 //! First step of a request at the Redis listener. The connection reads into one buffer;
 //! [`Decoder::decode`] takes every complete request off its front and leaves the rest for the next
@@ -11,14 +11,14 @@
 //!
 //! or an *inline command*: one line of words, quoted as a shell would, for people with a terminal.
 //!
-//! A request that is larger than what is kept, but no breach of the protocol, is skipped as it
-//! arrives and takes its place in the batch as a refusal: its client gets an error and the
-//! connection goes on.
+//! A request that exceeds the node's limits, but not those of the protocol, is skipped as it
+//! arrives. The batch gets a refusal in its place, so the client gets an error and the connection
+//! stays open.
 //!
-//! Two properties matter. Bytes that were seen once are not looked at again: the decoder remembers
-//! where it stopped, so a value that arrives in a thousand pieces costs as much as one that arrives
-//! whole. And little memory is taken on the word of a header: counts and lengths are held against
-//! [`Limits`] first, and the buffer grows with the bytes that came.
+//! The decoder has two properties. It reads each byte once: it remembers where it stopped, so a
+//! value that arrives in a thousand pieces costs as much as one that arrives whole. And a header
+//! alone allocates little memory: counts and lengths are checked against [`Limits`] first, and the
+//! buffer grows only as bytes arrive.
 //!
 //! Most reads are short, and have only complete arrays. `Decoder::decode_in_place` tries a short
 //! read first, in the memory that it has arrived in. If that fails, the read goes to the buffer.
@@ -40,7 +40,7 @@ use kv_protocol::command::write::MAX_VALUE_BYTES;
 pub(super) use batch::Kept;
 pub use batch::{Arguments, Batch};
 
-/// What one client may send.
+/// The limits on the requests of one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Arguments of one request, the command's name included.
@@ -51,13 +51,12 @@ pub struct Limits {
     pub request_bytes: usize,
     /// Bytes of one inline command, its line end not counted.
     pub inline_bytes: usize,
-    /// Requests that are executed as one batch; those behind them wait in the buffer for the next
-    /// batch.
+    /// The most requests in one batch. Later requests wait in the buffer for the next batch.
     pub batch_requests: usize,
 }
 
-/// Beyond these the bytes of a client count as garbage, in Redis too: it gets Redis' error and the
-/// connection is closed.
+/// The limits of the protocol itself, as in Redis. A client that exceeds them gets Redis' error,
+/// and its connection is closed.
 pub(super) const PROTOCOL_LIMITS: Limits = Limits {
     arguments: 1024 * 1024,
     bulk_bytes: 512 * 1024 * 1024,
@@ -66,7 +65,8 @@ pub(super) const PROTOCOL_LIMITS: Limits = Limits {
     batch_requests: usize::MAX,
 };
 
-/// No request of a batch begins later, and none is longer. So a [`Span`] reaches all its words.
+/// The limit on the offset and on the length of a request in a batch, so that a [`Span`] can
+/// address all its words.
 const MAX_BATCH_BYTES: usize = 1 << 30;
 const MAX_REQUEST_BYTES: usize = Span::MAX - MAX_BATCH_BYTES;
 
@@ -82,8 +82,8 @@ impl Default for Limits {
     }
 }
 
-/// Why the bytes of a client are not a request. Worded as Redis words it; the connection does not
-/// survive any of them.
+/// The reason why a client's bytes are not a request, in the words of Redis. Each of these errors
+/// closes the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
     /// The argument count is no number or above [`Limits::arguments`].
@@ -137,7 +137,7 @@ enum State {
 #[derive(Debug)]
 pub struct Decoder {
     limits: Limits,
-    /// Larger requests are skipped.
+    /// The limits of the node. A request that exceeds them is skipped and refused.
     kept: Limits,
     /// Set while the request in progress is skipped.
     refusal: Option<CommandError>,
@@ -147,13 +147,13 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// A decoder at the start of a connection. Requests beyond `limits` break the protocol.
+    /// Returns the decoder for a new connection. A request beyond `limits` is a protocol error.
     pub fn new(limits: Limits) -> Self {
         Decoder { limits, kept: limits, refusal: None, state: State::Start, cursor: 0, spans: Vec::new() }
     }
 
-    /// A decoder that refuses requests beyond `kept` and goes on behind them, up to the limits of
-    /// the protocol.
+    /// Returns a decoder that refuses a request beyond `kept`, and continues with the next request.
+    /// Only a request beyond the limits of the protocol is a protocol error.
     pub(super) fn keeping(kept: Limits) -> Self {
         let limits = Limits {
             inline_bytes: kept.inline_bytes,
@@ -163,13 +163,14 @@ impl Decoder {
         Decoder { kept, ..Decoder::new(limits) }
     }
 
-    /// Requests beyond `limits` break the protocol from the next one on.
+    /// Makes each later request beyond `limits` a protocol error.
     pub(super) fn limit(&mut self, limits: Limits) {
         self.limits = limits;
         self.kept = limits;
     }
 
-    /// Other limits hold from the next request on. `kept` is as in [`Decoder::keeping`].
+    /// Changes the limits for later requests. `kept` has the meaning that it has in
+    /// [`Decoder::keeping`].
     pub(super) fn keep(&mut self, kept: Limits) {
         let Decoder { limits, kept, .. } = Decoder::keeping(kept);
         self.limits = limits;
@@ -180,8 +181,8 @@ impl Decoder {
     /// [`Limits::batch_requests`] of them.
     ///
     /// `buffer` must hold what it held after the last call, with new bytes only at its end. `batch`
-    /// is cleared first. On an error the requests in front of the damage are in `batch` and want
-    /// their answers before the connection ends.
+    /// is cleared first. After an error, `batch` has the requests before the invalid bytes, and the
+    /// caller must answer them before it closes the connection.
     pub fn decode(&mut self, buffer: &mut BytesMut, batch: &mut Batch) -> Result<(), ProtocolError> {
         batch.clear();
         if buffer.is_empty() {
@@ -216,7 +217,8 @@ impl Decoder {
                 }
                 Ok(false) => {
                     if self.refusal.is_some() {
-                        // What came of it so far is not needed any more.
+                        // The request is refused, so the bytes that have arrived of it can be
+                        // dropped.
                         start = self.cursor;
                     }
                     break;
@@ -297,14 +299,15 @@ impl Decoder {
         }
     }
 
-    /// Gives up the request in progress: its words are not kept, and those that follow are skipped.
+    /// Refuses the request in progress: drops the words so far, and skips the remaining ones.
     fn refuse(&mut self, error: CommandError) {
         self.refusal.get_or_insert(error);
         self.spans.clear();
     }
 
-    /// Goes on with the request that starts at `start`. True when its end was reached; its words
-    /// are then in `self.spans`, none for an empty line or an empty array.
+    /// Continues to parse the request that begins at `start`. Returns true if the request is
+    /// complete. Its words are then in `self.spans`, which is empty for an empty line or an empty
+    /// array.
     #[inline(never)]
     fn request(&mut self, buffer: &mut BytesMut, start: usize) -> Result<bool, ProtocolError> {
         loop {
@@ -375,8 +378,8 @@ impl Decoder {
                         self.state = State::Bulk { length, missing };
                     }
                     let end = self.cursor + length;
-                    // The first byte after the value is judged as soon as it is there, so that
-                    // every split of the same bytes ends in the same answer.
+                    // The first byte after the value is checked as soon as it arrives, so that the
+                    // result does not depend on how the bytes are split into reads.
                     match &buffer[end.min(buffer.len())..(end + 2).min(buffer.len())] {
                         [b'\r', b'\n'] => {}
                         [] | [b'\r'] => return Ok(false),
@@ -434,7 +437,7 @@ fn short_request(buffer: &[u8], start: usize, limits: &Limits, spans: &mut Vec<S
         rest = after;
     }
     let end = buffer.len() - rest.len();
-    // No word is longer than its request.
+    // No word is longer than its request, so one comparison checks both limits.
     let is_short = end - start <= limits.bulk_bytes.min(limits.request_bytes);
     (is_short && (1..=limits.arguments).contains(&count)).then_some(end)
 }
@@ -443,7 +446,8 @@ fn short_request(buffer: &[u8], start: usize, limits: &Limits, spans: &mut Vec<S
 #[inline(always)]
 fn short_header(kind: u8, bytes: &[u8]) -> Option<(usize, &[u8])> {
     let (line, _) = bytes.split_first_chunk::<6>()?;
-    // This is the only digit if the three other bytes are as expected, and larger if they are not.
+    // If the line has one digit, `first` is its value. If any of the three other bytes differs from
+    // `expected`, `first` is above 9.
     let expected = u32::from_le_bytes([kind, b'0', b'\r', b'\n']);
     let first = (u32::from_le_bytes(*line.first_chunk()?) ^ expected).rotate_right(8) as usize;
     if first <= 9 {
@@ -463,15 +467,15 @@ enum Line {
     Partial,
     Endless,
     Bad,
-    /// The number and the offset behind its CR LF.
+    /// The number, and the offset after its CR LF.
     Number(i64, usize),
 }
 
 /// The longest line that can hold a number this parser accepts, with room for a sign.
 const NUMBER_BYTES: usize = 20;
 
-/// Reads a decimal number that ends in CR LF, starting at `from`. No sign but `-`, no blanks, no
-/// empty number.
+/// Reads a decimal number that begins at `from` and ends in CR LF. It must have a digit and no
+/// blanks, and its only sign may be `-`.
 fn number_line(buffer: &[u8], from: usize) -> Line {
     let line = &buffer[from.min(buffer.len())..];
     let (negative, digits_at) = match line.first() {

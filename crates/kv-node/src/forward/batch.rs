@@ -1,4 +1,4 @@
-//! `Batch`: programs or the requests of clerks as a [`LeaderRequest`].
+//! `Batch` makes a [`LeaderRequest`] of programs, or of the requests of the Rust client.
 
 use std::sync::Arc;
 
@@ -29,30 +29,32 @@ type FromReceipts<T> = fn(Vec<Answer<Program>>) -> Vec<Answer<T>>;
 
 /// An operation that clients send to any node.
 pub trait Routed: Operation {
-    /// Most of them in one call.
+    /// The most operations in one call.
     const MAX_BATCH: usize;
 
     /// Converts the answers in receipts; `None` for operations that have sessions instead.
     const FROM_RECEIPTS: Option<FromReceipts<Self>> = None;
 
+    /// Checks the operation against the limits.
+    ///
     /// # Errors
-    /// It is wrong in every state.
+    /// The operation is invalid, whatever the state of the store.
     fn check(&self, limits: &Limits) -> Result<(), Error>;
 
-    /// Whether its size alone shows that it passes [`Routed::check`].
+    /// Whether the size of the operation alone shows that it passes [`Routed::check`].
     fn is_short(&self, _: &Limits) -> bool {
         false
     }
 
-    /// The first version of the application that understands it.
+    /// Returns the first application version that understands the operation.
     fn since(&self) -> u16;
 
-    /// Whether it is or has a script: see [`table::runs_lua`].
+    /// Whether the operation is a script or contains one: see [`table::runs_lua`].
     fn runs_lua(&self) -> bool {
         false
     }
 
-    /// Counts it if shards refuse it or execute it differently.
+    /// Counts the operation if a store with shards would refuse it or execute it differently.
     fn note_cross_slot(&self, cross_slot: &CrossSlotCounters);
 
     /// The first operations of a batch that go into one call.
@@ -60,7 +62,8 @@ pub trait Routed: Operation {
         batch
     }
 
-    /// Has another node execute the first of them. See [`forward`] for the number.
+    /// Has another node execute the first operations of a batch. [`forward`] describes the number
+    /// that is returned with the answers.
     fn send<C: Caller + Clone>(
         caller: &C,
         batch: &[Self],
@@ -211,8 +214,9 @@ fn common_refusal<T>(answers: &[Result<T, Error>]) -> Option<Error> {
     common
 }
 
-/// Operations that fit into one call. The leader answers the first of them. There are no answers if
-/// it has died before any of them had an effect, another node leads, and none of them is a script.
+/// Operations that fit into one call, of which the leader answers the first ones. The list of
+/// answers is empty if the leader has died before any operation had an effect, another node leads,
+/// and no operation is a script.
 pub(crate) struct Batch<'a, T> {
     pub(crate) operations: Operations<'a, T>,
     pub(crate) group: &'a Group,

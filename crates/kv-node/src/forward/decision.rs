@@ -1,11 +1,11 @@
-//! What follows a failed attempt. A request is never sent twice if it may have been executed once,
-//! unless that does no harm.
+//! Decides what follows a failed attempt. A request that may have been executed is never sent
+//! again, unless a second execution does no harm.
 //!
-//! A script may do harm even if it changes nothing: it may be what has ended the leader. So a
-//! script is sent again only if it was not sent, or if the node that got it has answered.
+//! A script may do harm even if it changes nothing, because it may be what has crashed the leader.
+//! So a script is sent again only if it was not sent, or if the node that got it has answered.
 //!
-//! One script could otherwise end a majority. The cost is that a crash of the leader gives an error
-//! to the scripts in flight.
+//! Otherwise one script could crash a majority of the nodes. The cost is that a crash of the leader
+//! gives an error to the scripts in flight.
 
 use kv_protocol::command::{Error, Refusal};
 
@@ -15,11 +15,11 @@ const SCRIPT_LOST: &str = "the leader was lost and may have run the script, whic
 /// Whether a request may be sent again after an unknown outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retry {
-    /// It only reads, or is idempotent.
+    /// The request only reads, or is idempotent.
     Always,
-    /// The log shows what was executed.
+    /// The receipts in the log show what was executed.
     ByReceipt,
-    /// Its client decides, which may have a session.
+    /// The client decides whether to retry, because it may have a session.
     Never,
 }
 
@@ -41,10 +41,11 @@ pub(crate) enum Decision {
     Fail,
 }
 
-/// `may_wait` says whether the request has time for another attempt, and may take it.
+/// Returns the next step after `error`. `may_wait` says whether the request has time for another
+/// attempt, and is allowed to make one.
 pub(crate) fn decide(error: &Error, retry: Retry, may_wait: bool) -> Decision {
     match (error, retry) {
-        // Also without time: the log may have the reply already.
+        // This applies even without time left, because the log may already have the reply.
         (Error::OutcomeUnknown { .. }, Retry::ByReceipt) => Decision::RecoverReply,
         (Error::OutcomeUnknown { .. }, Retry::Always) | (Error::NotExecuted { .. }, _) if may_wait => {
             Decision::Retry

@@ -1,4 +1,4 @@
-//! `Dispatcher`: has one shard execute a batch. It checks the limits, lets a follower answer reads,
+//! `Dispatcher` has one shard execute a batch. It checks the limits, lets a follower answer reads,
 //! and gives the rest to the [`Forwarder`].
 
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use super::reads::FollowerReads;
 use crate::group::{Answer, Group, Operations, RequestOptions};
 use crate::peers::connections::{DESCRIBE_TIME, Peers};
 
-/// Time for a task. A node that dies meanwhile ends the call by itself.
+/// The timeout of a shard task. It can be long, because the call ends by itself if the node dies.
 const TASK_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
 pub struct Dispatcher {
@@ -125,7 +125,7 @@ impl Dispatcher {
     /// the first operation gets that, and none is executed.
     ///
     /// # Errors
-    /// The shard has taken none of them.
+    /// The shard has executed none of the operations.
     pub(super) fn dispatch<T: Routed>(
         &self,
         to: Destination,
@@ -181,8 +181,8 @@ impl Dispatcher {
     /// Has the leader of another shard perform a task, once.
     pub(crate) fn perform_in(&self, shard: ShardId, json: Bytes) -> Result<(), String> {
         let request = ShardsRequest { json, dry_run: false };
-        // The leader that is known may have become a follower. It could do the task, but not
-        // throttle writes.
+        // The cached leader may have become a follower. A follower could perform the task, but it
+        // could not throttle writes.
         let leader = self
             .leaders
             .known(shard, Duration::from_millis(1))
@@ -212,10 +212,10 @@ impl Dispatcher {
         })
     }
 
-    /// The first operations of a batch that are within the limits, and fit into one frame.
+    /// Returns the first operations of a batch that are within the limits, and fit into one frame.
     ///
     /// # Errors
-    /// The first one is not within the limits.
+    /// The first operation exceeds a limit.
     #[inline(always)]
     fn fitting<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], Error> {
         let Some(first) = batch.first() else { return Ok(batch) };
@@ -223,7 +223,7 @@ impl Dispatcher {
         first.check(&limits)?;
         let most = self.config.settings.max_frame_bytes / 2;
         let mut bytes = first.payload_bytes();
-        // Only the payload of `RESTORE` can be so long.
+        // Only the payload of `RESTORE` can reach this length.
         if bytes > most && bytes > self.config.settings.reply_bytes() {
             let message = "command exceeds the maximum allowed size (max_frame_bytes): use kvctl import";
             return Err(Error::Rejected { message: message.to_owned() });
@@ -238,10 +238,10 @@ impl Dispatcher {
         Ok(batch)
     }
 
-    /// The first operations of a batch, up to the first one that some member does not understand.
+    /// Returns the operations of a batch before the first one that some member does not understand.
     ///
     /// # Errors
-    /// If that is the first one of all: the refusal, which names the older members.
+    /// Some member does not understand the very first operation. The error names the older members.
     pub fn understood<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], Error> {
         if self.group.versions.all_understand(APPLICATION_VERSION) {
             return Ok(batch);

@@ -1,4 +1,5 @@
-//! `Forwarder`: the one way of a request to the leader of a shard, the own or another.
+//! `Forwarder` takes each request to the leader of a shard, which may be the node's own shard or
+//! another one.
 //!
 //! ```text
 //!   find the leader ──► this node: execute ─┬─► answer
@@ -38,26 +39,27 @@ use crate::peers::view::{ForwardTarget, MemberView};
 /// Pause before another attempt.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// An attempt that takes longer has had a leader, so the wait for the next one begins at its end.
+/// An attempt that takes longer than this has reached a leader. The wait for the next leader then
+/// counts from the end of that attempt.
 const LONG_ATTEMPT: Duration = Duration::from_millis(100);
 
 /// How long after its deadline the answer to a write may begin.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 
-/// What a leader executes. An error other than [`Error::OutcomeUnknown`] promises that nothing was
-/// executed.
+/// A request that a leader executes. An error other than [`Error::OutcomeUnknown`] promises that
+/// nothing was executed.
 pub trait LeaderRequest {
     type Output;
 
-    /// Whether it waits until its deadline, and not only for the time of two elections.
+    /// Whether the request waits for a leader until its deadline, and not only for two elections.
     const IS_PERSISTENT: bool = false;
 
     fn retry(&self) -> Retry;
 
-    /// Executes it on this node, which leads.
+    /// Executes the request on this node, which is the leader.
     fn local(&self, options: RequestOptions) -> Result<Self::Output, Error>;
 
-    /// Sends it, once.
+    /// Sends the request to another node, without a retry.
     fn remote(&self, call: &LeaderCall<'_>) -> Result<Self::Output, Error>;
 
     /// Returns the error of a part of an output whose outcome is unknown.
@@ -74,9 +76,9 @@ pub trait LeaderRequest {
 /// The shard that a request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Destination {
-    /// The replica knows the leader.
+    /// The node's own shard, whose leader the replica knows.
     Own,
-    /// The [`LeaderCache`] finds the leader.
+    /// Another shard, whose leader the [`LeaderCache`] finds.
     Shard(ShardId),
 }
 
@@ -88,22 +90,22 @@ enum Location {
     Unknown,
 }
 
-/// One attempt at another node.
+/// One attempt to have another node execute a request.
 pub struct LeaderCall<'a> {
     forwarder: &'a Forwarder,
     pub(crate) to: Callee,
     pub channel: Channel,
     /// Whether the called node must refuse the request unless it leads.
     pub(crate) must_lead: bool,
-    /// Their origin asks for the receipts.
+    /// The options of the request. Their origin asks the leader to log receipts.
     pub(crate) options: RequestOptions,
     sent: Instant,
     receipts: Receipts<'a>,
-    /// How many answers complete the receipts.
+    /// The number of answers that the receipts of this call have when they are complete.
     length: Cell<usize>,
     /// How many operations the call had, if it has ended without an answer of the callee.
     pub(super) unanswered: Cell<usize>,
-    /// There if the call goes to another shard.
+    /// Set if the call goes to another shard.
     remote: Option<Arc<Remote>>,
 }
 
@@ -127,7 +129,7 @@ pub struct Forwarder {
 
 /// What a [`Forwarder`] remembers of the batches that it has sent.
 pub struct Forwarded {
-    /// An index that no answer to a forwarded program has gone beyond.
+    /// The highest log index that any answer to a forwarded program may reflect.
     shown_by_leader: AtomicU64,
     /// The clock of the member that this node has last forwarded a write to.
     leader_clock: Spin<Option<Reading>>,
@@ -143,7 +145,7 @@ impl Forwarded {
 }
 
 impl Forwarder {
-    /// Has the leader of a shard execute a request. Waits for an election if it must.
+    /// Has the leader of a shard execute a request. Waits for an election if there is no leader.
     #[inline]
     pub fn send<R: LeaderRequest>(
         &self,
@@ -152,7 +154,7 @@ impl Forwarder {
         options: RequestOptions,
     ) -> Result<R::Output, Error> {
         let began = time::recent();
-        // Most requests end here, and need nothing of the loop.
+        // Most requests end at this first attempt, and do not need the retry loop.
         let is_here = to == Destination::Own && !self.group.is_stopping() && self.group.leads();
         let failure = match is_here.then(|| request.local(options)) {
             Some(Ok(output)) => return Ok(output),
@@ -162,7 +164,8 @@ impl Forwarder {
         self.send_until_decided(to, request, options, began, failure)
     }
 
-    /// The rest of [`Forwarder::send`]. `failure` is that of a first attempt on this node.
+    /// Runs the retry loop of [`Forwarder::send`]. `failure` is the error of a first attempt on
+    /// this node.
     #[inline(never)]
     fn send_until_decided<R: LeaderRequest>(
         &self,
@@ -211,9 +214,9 @@ impl Forwarder {
             if to == Destination::Own && now - attempt_began > LONG_ATTEMPT {
                 waits_since = now;
             }
-            // During this pause the cache does not ask another shard again.
+            // During this pause, the cache of leaders does not ask another shard again.
             let pause = if to == Destination::Own { PAUSE } else { leaders::PAUSE };
-            // A node that must lead persists only while it does.
+            // A node that may not forward keeps retrying only while it is the leader.
             let persists = R::IS_PERSISTENT && (options.forwarding != Forwarding::Off || self.group.leads());
             let has_waited = now + pause >= waits_since + self.wait_limit(to, options.forwarding);
             let may_wait = now + pause < options.deadline && (persists || !has_waited);
@@ -251,14 +254,14 @@ impl Forwarder {
         self.send(Destination::Shard(shard), &Question(ask), RequestOptions::until(deadline))
     }
 
-    /// An index that no answer of this node has gone beyond so far.
+    /// Returns the highest log index that any answer of this node may have reflected so far.
     #[inline]
     pub fn newest_shown(&self) -> u64 {
         self.forwarded.shown_by_leader.load(Ordering::Relaxed).max(self.group.store.view().published())
     }
 
-    /// Whether this node refuses requests for its own shard because it starts or loads. It does not
-    /// while another member can serve them.
+    /// Whether this node refuses requests for its own shard because it is starting or loading. It
+    /// refuses none while another member can serve them.
     pub fn is_starting(&self) -> bool {
         match self.locate_own(None, Forwarding::ThroughOthers) {
             Ok(Location::Here | Location::Unknown) => self.group.loads_for_long(),
@@ -385,7 +388,8 @@ impl LeaderCall<'_> {
     fn make<R: LeaderRequest>(&self, request: &R) -> Result<R::Output, Error> {
         let _listed = self.forwarder.in_flight.list(self.to, &self.channel, self.sent);
         match (request.remote(self), self.to) {
-            // A client would take the ID for that of a node of this shard.
+            // The hint names a node of another shard. A client would take it for a node of this
+            // shard, so the hint is dropped.
             (Err(Error::NotExecuted { reason, .. }), Callee::Shard { .. }) => Err(Error::refused(reason)),
             (result, _) => result,
         }
@@ -399,7 +403,8 @@ impl LeaderCall<'_> {
         }
     }
 
-    /// The deadline of a read. In the own shard it leaves time to ask the next leader.
+    /// Returns the deadline of a read. In the node's own shard, it leaves time to ask the next
+    /// leader.
     pub(crate) fn read_deadline(&self) -> Instant {
         match self.to {
             Callee::Member(_) => self.options.deadline.min(self.sent + self.forwarder.group.leader_timeout()),
@@ -429,7 +434,7 @@ impl LeaderCall<'_> {
         self.forwarder.forwarded.batches.increment();
     }
 
-    /// Notes an index of the callee's log that its answers do not go beyond.
+    /// Records the highest index of the callee's log that its answers may reflect.
     pub(super) fn note_shown(&self, index: u64) {
         if let Callee::Member(_) = self.to {
             // Relaxed: only the fiber that has the answers depends on it.
@@ -437,7 +442,7 @@ impl LeaderCall<'_> {
         }
     }
 
-    /// While the call is in flight: returns its answers if a log has them.
+    /// Returns the answers of a call that is still in flight, if a log already has its receipts.
     pub(super) fn logged_answers(&self) -> Option<Vec<Answer<Program>>> {
         let Forwarder { group, leaders, recovery, .. } = self.forwarder;
         let term = self.options.origin.term;
@@ -458,7 +463,8 @@ impl LeaderCall<'_> {
         }
     }
 
-    /// Waits until a log shows what has become of the call. `None` if that stays unknown.
+    /// Waits until a log shows the outcome of the call. Returns `None` if the outcome stays
+    /// unknown.
     fn recover_answers(&self) -> Option<Vec<Answer<Program>>> {
         let RequestOptions { origin: Origin { request_id, term, .. }, deadline, .. } = self.options;
         match self.receipts {

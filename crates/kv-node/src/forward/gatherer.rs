@@ -1,4 +1,4 @@
-//! `Gatherer`: makes one job of the batches that the connections of a worker have for a shard.
+//! `Gatherer` merges the batches that the connections of a worker have for one shard into one job.
 //!
 //! Most of the cost of a short batch is fixed: the hand-off to the executor, the read barrier, or
 //! the call to the leader. So connections share it:
@@ -10,13 +10,13 @@
 //! ```
 //!
 //! A worker has one open job in each [`Lane`]. The job stays open until the ready connections have
-//! run. A batch that has nobody to [share](sharing) with is a job of its own, on the fiber of its
-//! connection.
+//! run. A batch with no other batch to [share](sharing) a job with runs as its own job, on the
+//! fiber of its connection.
 //!
 //! A small job of writes also [waits](pace) for more clients.
 //!
-//! The gatherer judges no failure. A job ends early after a large, slow or refused command, as any
-//! batch does, and each batch that it has not begun then becomes a job of its own.
+//! The gatherer does not handle failures. Like any batch, a job ends early after a large, slow or
+//! refused command. Each batch that the job has not begun then runs as its own job.
 //!
 //! If the outcome of a job is unknown, so is the outcome of all its writes.
 
@@ -47,40 +47,42 @@ use sharing::{Kind, classify};
 /// Even in an idle lane, a shared job begins if this number of other fibers is ready to run.
 const MIN_READY: Tunable = Tunable::new(3, &[3, 0, 0]);
 
-/// After a job with this number of members, the next one looks for more in any case.
+/// After a job with this number of members, the next job always looks for more members.
 const CROWD: Tunable = Tunable::new(8, &[8, 2]);
 
-/// A lane has the worker to itself after this number of jobs in a row.
+/// After this number of jobs in a row, a lane counts as the only one of its worker.
 const LONG_STREAK: Tunable = Tunable::new(3, &[3, 1]);
 
 /// A job is full with this number of programs, or of bytes. A larger batch is a job of its own.
 const FULL_PROGRAMS: Tunable = Tunable::new(256, &[256, 3]);
 const FULL_BYTES: usize = 128 << 10;
 
-/// A job with this number of programs waits for no more. It is better executed during the fsync of
-/// the job before it.
+/// A job with this number of programs waits for no more clients. It is faster to execute it during
+/// the fsync of the previous job.
 const ENOUGH_PROGRAMS: usize = 64;
 
 /// A shared job ends when its replies have this number of bytes.
 const REPLY_BYTES: Tunable = Tunable::new(1 << 20, &[1 << 20, 1 << 20, 40]);
 
-/// The batches of a job have the deadline of the first one. Their own is at most this much later.
+/// The batches of a job share the deadline of the first batch. The deadline of each other batch may
+/// be later by at most this time.
 const DEADLINE_SLACK: Duration = Duration::from_millis(25);
 
-/// With this number of lanes, a worker drops those without a job before it adds another one.
+/// A worker with this number of lanes drops those without a job before it adds another lane.
 const MANY_LANES: usize = 32;
 
 thread_local! {
     /// The lanes in which this worker has had jobs: a few for each shard.
     static LANES: RefCell<Vec<(Key, Rc<Lane>)>> = const { RefCell::new(Vec::new()) };
 
-    /// The lane of this worker's last jobs, which is only compared, and their number.
+    /// The lane of this worker's last jobs, and the number of those jobs. The pointer is only
+    /// compared.
     static STREAK: Cell<(*const Lane, usize)> = const { Cell::new((ptr::null(), 0)) };
 }
 
 #[derive(Clone)]
 pub struct Gatherer {
-    /// Its address distinguishes the nodes that share a worker.
+    /// An allocation whose address distinguishes the nodes that share a worker.
     identity: Arc<()>,
     group: Arc<Group>,
     pub(crate) dispatcher: Arc<Dispatcher>,
@@ -101,33 +103,36 @@ struct Key {
 /// The jobs of a worker that have the same [`Key`].
 #[derive(Default)]
 struct Lane {
-    /// Keeps the address in its key from being used again.
+    /// A reference that keeps the address in the lane's key from being reused.
     owner: sync::Weak<()>,
     open: RefCell<Weak<SharedJob>>,
-    /// Whether its small jobs wait for more clients.
+    /// Whether the small jobs of this lane wait for more clients.
     waits: bool,
     pace: RefCell<Pace>,
-    /// The members of the last shared job. The next one is likely to have as many.
+    /// The number of members of the last shared job. The next job is likely to have as many.
     last_members: Cell<usize>,
-    /// The clients that arrived while the last job was in flight.
+    /// The number of clients that arrived while the last job was in flight.
     late_clients: Cell<usize>,
 }
 
-/// Counts a job as in flight until it is dropped.
+/// A guard that counts a job as in flight until the guard is dropped.
 struct Flight<'a> {
     lane: &'a Lane,
     members: usize,
     sent: Instant,
 }
 
+/// A job with the batches of several connections, which are its *members*.
+///
 /// # Invariants
-/// Its references are the [`Sender`], and one for each member whose connection still waits.
+/// The [`Sender`] has one reference to the job, and so has each member whose connection still
+/// waits.
 struct SharedJob {
     options: RequestOptions,
     /// The deadlines of the batches that may join.
     deadlines: Range<Instant>,
     opened: Instant,
-    /// Its sender, while that waits for more clients.
+    /// The fiber of the job's sender, while it waits for more clients.
     waiting: RefCell<Option<Fiber>>,
     /// The batches of the members, one after the other.
     programs: RefCell<Vec<Program>>,
@@ -135,9 +140,9 @@ struct SharedJob {
     members: RefCell<Vec<Member>>,
     /// The answers to the first programs, until their members take them.
     answers: RefCell<Vec<Option<Answer<Program>>>>,
-    /// Set when the answers are there. An error is that of all members.
+    /// Set when the job has its answers. An error applies to all members.
     end: OnceCell<Result<(), Error>>,
-    /// Large answers count until all connections have taken theirs.
+    /// The memory budget's charge for large answers, until all connections have taken theirs.
     charge: Cell<Option<Charge>>,
 }
 
@@ -217,7 +222,7 @@ impl Gatherer {
         self.dispatcher.execute_at(key.to, batch, RequestOptions { origin, ..*options }, began).into()
     }
 
-    /// Begins the open job of a lane, which closes the former one.
+    /// Opens a new job in a lane, and thereby closes the previous job to further members.
     #[cold]
     fn open(&self, key: Key, lane: &Rc<Lane>, options: &RequestOptions) -> Rc<SharedJob> {
         let expected =
@@ -304,7 +309,7 @@ impl Drop for Flight<'_> {
 }
 
 impl SharedJob {
-    /// `options` are those of the first of about `expected` members.
+    /// Returns a job for about `expected` members. `options` are those of the first member.
     fn new(shard: u64, options: &RequestOptions, expected: usize) -> SharedJob {
         SharedJob {
             options: RequestOptions {
@@ -339,7 +344,7 @@ impl SharedJob {
         self.waiting.take().iter().for_each(Fiber::unpark);
     }
 
-    /// Whether the fixed cost of a job is a small part of this one.
+    /// Whether the job is large enough that its fixed cost is a small part of its total cost.
     #[inline(always)]
     fn has_enough(&self) -> bool {
         self.programs.borrow().len() >= ENOUGH_PROGRAMS || self.payload_bytes.get() >= FULL_BYTES
@@ -368,7 +373,8 @@ impl SharedJob {
         programs.len() - batch.len()..programs.len()
     }
 
-    /// Returns the answers to the first of some programs, after the end. There may be none.
+    /// Returns the answers to the first programs of a member, after the job has ended. There are
+    /// none if the job has not begun these programs.
     fn take_answers(self: Rc<Self>, programs: Range<usize>) -> Result<Vec<Answer<Program>>, Error> {
         self.end.get().expect("the job has ended").clone()?;
         let mut all = self.answers.borrow_mut();

@@ -19,16 +19,17 @@ use crate::peers::ticks::Reading;
 /// While the answers to a write do not come, the log is asked at this interval.
 const LOG_PERIOD: Duration = Duration::from_millis(20);
 
-/// How often a write is sent that the receiver refuses as late. Then that refusal is the answer.
+/// The most times that a write is sent if the receiver refuses it as late. The last refusal is then
+/// the answer.
 const MAX_SENDS: usize = 3;
 
 /// What a node needs to forward a batch with a write.
 pub struct Writing<'a> {
     /// The newest reading of the receiver's clock.
     pub(crate) clock: &'a Spin<Option<Reading>>,
-    /// If no answer has begun by then, the outcome is unknown.
+    /// If no answer has begun by this time, the outcome is unknown.
     pub(crate) give_up: Instant,
-    /// Returns the answers if a log has them. There may be none: then nothing was executed.
+    /// Returns the answers if a log has them. An empty list means that nothing was executed.
     pub(crate) logged: &'a dyn Fn() -> Option<Vec<ProgramAnswer>>,
 }
 
@@ -57,8 +58,8 @@ impl ClientInterceptor for AsNode {
     }
 }
 
-/// As [`programs::run`], but it asks for the types of RESP3. Also returns an index
-/// that the answers do not go beyond; 0 from nodes before 0.3.0.
+/// Does what [`programs::run`] does, but asks for the types of RESP3. Also returns the highest log
+/// index that the answers may reflect, which is 0 from nodes before 0.3.0.
 pub(crate) fn forward<C: Caller + Clone>(
     caller: &C,
     programs: &[Program],
@@ -114,7 +115,7 @@ fn call<C: Caller + Clone>(
         while let Some(writing) = writing
             && !parts.wait_until(time::now() + LOG_PERIOD)
         {
-            // A log lacks long replies, which may still come.
+            // A receipt lacks long replies, which may still arrive as the answer of the call.
             let is_unknown = |it: &ProgramAnswer| matches!(it, Err(Error::OutcomeUnknown { .. }));
             if let Some(answers) = (writing.logged)().filter(|all| !all.iter().any(is_unknown)) {
                 tracing::debug!(
@@ -134,7 +135,7 @@ fn call<C: Caller + Clone>(
             continue;
         }
         if writing.is_some() {
-            // A write is executed, so its reply cannot be refused any more.
+            // The write is already executed, so its reply must not be refused for lack of memory.
             executed.get_or_insert_with(|| budget.charge(Part::Replies)).set(answers.capacity());
             continue;
         }

@@ -1,4 +1,4 @@
-//! Reads from this node's own state, while another node leads.
+//! Answers reads from this node's own state, while another node leads.
 //!
 //! ```text
 //!   linearizable   ask the leader for its commit index and its clock, apply that far, read
@@ -35,7 +35,8 @@ const REST: Duration = Duration::from_secs(1);
 pub struct LocalReads {
     /// The staleness bound: a read sees every write whose acknowledgement is older than this.
     pub staleness: Duration,
-    /// An index that no reply to the connection has gone beyond. `None` after one of the leader.
+    /// The highest log index that any reply to the connection may reflect. It is `None` after a
+    /// reply from the leader.
     pub seen: Option<u64>,
 }
 
@@ -73,7 +74,8 @@ impl FollowerReads {
         })
     }
 
-    /// Answers the first operations of a batch linearizably. `None` if the leader must.
+    /// Answers the first operations of a batch linearizably. Returns `None` if the leader must
+    /// answer them.
     pub(super) fn read_as_follower<T: Routed>(
         &self,
         batch: &[T],
@@ -143,14 +145,16 @@ impl FollowerReads {
 
     /// The replica, if clients may see its state.
     fn readable(&self) -> Option<&Replica<KvMachine>> {
-        // A node whose state differs has begun to stop.
+        // `is_stopping` also covers a node whose state hash differs, because such a node has begun
+        // to stop.
         if self.group.is_stopping() || !self.group.versions.all_understand(FOLLOWER_READS_SINCE) {
             return None;
         }
         self.group.replica.get().filter(|replica| !replica.is_witness())
     }
 
-    /// Leaves time to ask the leader for the values before `deadline`.
+    /// Returns an earlier deadline, which leaves time to ask the leader for the values before
+    /// `deadline`.
     #[inline]
     pub(crate) fn read_deadline(&self, deadline: Instant) -> Instant {
         let now = time::now();
@@ -163,7 +167,7 @@ impl FollowerReads {
         batch: &[T],
         options: RequestOptions,
     ) -> Option<Vec<Answer<T>>> {
-        // A new leader has no clock yet.
+        // A stamp of 0 comes from a new leader that has no clock yet.
         (point.stamp > 0).then(|| T::read_applied(&self.group, batch, point.stamp, options))?
     }
 }

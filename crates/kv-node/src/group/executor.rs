@@ -1,4 +1,4 @@
-//! The executor: the one fiber that executes writes, each on the changes of those before it.
+//! The executor is the one fiber that executes writes. Each write sees the changes of earlier ones.
 //!
 //! It takes all waiting jobs as one batch, makes one entry for each operation with an effect, and
 //! queues the entries for the log. It does not wait for them: the next batch builds on
@@ -52,11 +52,11 @@ const BATCH_JOBS: Tunable = Tunable::new(1024, &[1024, 2]);
 /// The total size of entries at which a batch ends.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// A batch also ends after this time: all its commands have the time of its beginning. The clock
-/// is read only after scripts or much work.
+/// A batch also ends after this time, because all its commands see the time at which it began. The
+/// executor reads the clock only after scripts or much work.
 const BATCH_TIME: Duration = Duration::from_millis(2);
 
-/// Pause between two looks whether entries are applied.
+/// The pause between two checks whether entries are applied.
 const PAUSE: Duration = Duration::from_micros(500);
 
 /// An idle executor frees the applied changes after this time.
@@ -75,7 +75,7 @@ struct Pipeline {
     number: u64,
     appender: Appender<KvMachine>,
     pending: Pending,
-    /// The time of the log after the last entry.
+    /// The log's time, as of the last entry of the pipeline.
     time: u64,
     speculation: Speculation,
 }
@@ -94,7 +94,7 @@ struct Executor<'a> {
     /// The blocked clients of all nodes.
     blocked_clients: BlockedClients,
     subscriber_counts: SubscriberCounts,
-    /// The term and the dialect for which both hold.
+    /// The term and the dialect for which `blocked_clients` and `subscriber_counts` are valid.
     epoch: Option<(Term, Dialect)>,
 }
 
@@ -143,7 +143,7 @@ pub(super) fn run(group: &Group) {
 }
 
 impl Executor<'_> {
-    /// Ends the pipeline, and so frees its changes, if nothing builds on it any more.
+    /// Ends the pipeline and frees its changes, if nothing builds on the pipeline any more.
     fn rest(&mut self) {
         let applied = self.group.store.summary().applied_index;
         let term = self.group.leading_term().ok();
@@ -310,7 +310,7 @@ impl Executor<'_> {
                         });
                         continue;
                     }
-                    // It also fails as soon as this node does not lead any more.
+                    // The barrier also fails as soon as this node is no longer the leader.
                     replica.read_barrier(deadline).map_err(from_read)?;
                     if store.summary().applied_index >= last {
                         continue;
@@ -330,7 +330,8 @@ impl Executor<'_> {
 pub(super) enum Appended {
     Nothing,
     Entry,
-    /// The entry at this position of its batch. Its outcome is the answer.
+    /// The operation has the entry at this position of its batch, and the outcome of applying that
+    /// entry is its answer.
     Opaque(usize),
 }
 
@@ -338,7 +339,7 @@ pub(super) enum Appended {
 enum Postponed {
     /// Keys are evicted. The value is the room that is needed, in bytes.
     ForMemory(u64),
-    /// Blocked clients get the elements that it discards.
+    /// Blocked clients must first get the elements that the operation would discard.
     ForClients,
 }
 
@@ -349,11 +350,11 @@ pub(super) struct JobBatch<'a> {
     group: &'a Group,
     blocked_clients: &'a mut BlockedClients,
     room: &'a mut Room,
-    /// Set if its scripts run on the fiber of the executor.
+    /// Set if the scripts of this batch run on the executor's fiber.
     trials: Option<&'a mut Trials>,
     dialect: Dialect,
     full_disk: Option<&'a str>,
-    /// The longest entry.
+    /// The limit on the size of one entry.
     entry_bytes: usize,
     time: &'a mut u64,
     speculation: &'a mut Speculation,
@@ -377,7 +378,8 @@ impl JobBatch<'_> {
                     self.write_batch.reserve(head.operations, head.payload_bytes);
                 }
                 if self.blocked_clients.has_ready() {
-                    // The log has had no room for them.
+                    // These clients are still unserved, because the log has had no room for their
+                    // entries.
                     self.serve_clients(0);
                 }
                 let deadline = head.deadline;
@@ -389,7 +391,8 @@ impl JobBatch<'_> {
                 if has_answers {
                     self.output.jobs.push(job);
                 } else {
-                    // Blocked clients may have been served before it.
+                    // Entries that serve blocked clients may precede this job, and they need its
+                    // deadline.
                     self.output.note_deadline(deadline);
                     jobs.push_front(job);
                 }
@@ -414,9 +417,10 @@ impl JobBatch<'_> {
         self.trials.as_deref().is_some_and(Trials::have_ended)
     }
 
-    /// Queues the entries and the jobs so far.
+    /// Queues the entries and the jobs that the batch has so far.
     fn flush(&mut self) {
-        // With older members the log has commands, which this node executes as they do.
+        // With older members, the log has commands instead of effects. This node then executes the
+        // commands at apply, as those members do.
         let changes = self.write_batch.close().filter(|_| self.dialect.has_effects());
         self.output.flush(changes);
     }
@@ -438,7 +442,8 @@ impl JobBatch<'_> {
         }
     }
 
-    /// Whether its entries have receipts that a node finds which looks up to the end of `term`.
+    /// Whether the entries of this batch have receipts that a forwarding node finds if it searches
+    /// the log up to the end of `term`.
     pub(super) fn leaves_receipts(&self, term: Term) -> bool {
         self.dialect.has_effects() && self.output.appender.next().term <= term
     }
@@ -568,7 +573,8 @@ impl JobBatch<'_> {
             if may_evict {
                 return Some(Postponed::ForMemory(write_batch.growth_bytes().max(1).cast_unsigned()));
             }
-            // The refusal of a very large write says nothing about the others.
+            // The refusal of a very large write does not show that smaller writes fail, so it is
+            // not noted.
             if write_batch.growth_bytes() <= (self.room.limit / 10).cast_signed() {
                 self.group.memory.note_refusal();
             }
@@ -613,7 +619,7 @@ impl JobBatch<'_> {
             && self.full_disk.is_none()
             && !roll_calls::is_postponed(answer)
         {
-            // The client counts on them whatever has become of its script.
+            // The client expects these texts to be cached, even if its script has failed.
             redis::keep_scripts(write_batch, &texts);
         }
         if write_batch.entry().is_none() {
@@ -649,7 +655,7 @@ struct Output<'a> {
     entries: &'a mut Packer,
     bytes: usize,
     store: &'a Store,
-    /// What the write batches of the entries have allocated.
+    /// The bytes that the write batches of the entries have allocated.
     allocated: usize,
     /// The earliest deadline of the jobs that have made entries.
     deadline: Option<Instant>,

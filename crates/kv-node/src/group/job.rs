@@ -1,5 +1,5 @@
-//! A job is a list of operations on its way through the executor. Its answers wait for the commit
-//! of its batch, errors too: they show a state that may never be committed.
+//! A job is a list of operations that the executor executes together. Its answers wait for the
+//! commit of its batch. So do its errors, because they reflect a state that may never be committed.
 
 mod mailbox;
 
@@ -27,8 +27,9 @@ const TURN: Duration = Duration::from_millis(100);
 /// The work after which a job without scripts reads the clock.
 const TIMED_WORK: usize = 256 << 10;
 
-/// A receipt has the answers since the last entry of its job. A shared job ends when these have
-/// this number of bytes, or the write of one client would log what the others have read.
+/// A receipt has the answers since the last entry of its job. A shared job ends when these answers
+/// have this number of bytes. Otherwise the write of one client would log what other clients have
+/// read.
 const UNLOGGED_BYTES: usize = 8 << 10;
 
 /// The number of operations whose keys are loaded into the cache at a time.
@@ -39,11 +40,11 @@ type Finished<T> = Result<(Vec<Answer<T>>, Option<Term>), JobError>;
 
 pub(super) struct Job<T: Operation> {
     head: Head,
-    /// The job has the first [`Head::operations`] of them.
+    /// A list whose first [`Head::operations`] operations belong to the job.
     operations: Arc<Vec<T>>,
     reply_bytes: usize,
     answers: Vec<Answer<T>>,
-    /// For the answers, if they are not small.
+    /// The memory budget's charge for the answers, unless they are small.
     charge: Option<Charge>,
     is_taken: bool,
     has_entries: bool,
@@ -67,7 +68,7 @@ impl<T: Operation> Job<T> {
         let arrived = origin.arrived(time::recent());
         let payload_bytes = operations.iter().map(T::payload_bytes).sum();
         let trace = TraceContext::current().map(Box::new);
-        // With the memory at hand, the job is not built on the stack and then copied.
+        // Allocating first lets the compiler build the job in place, without a copy from the stack.
         let memory = Box::new_uninit();
         let job = Job {
             head: Head {
@@ -110,7 +111,8 @@ impl<T: Operation> Task for Job<T> {
     fn run(&mut self, batch: &mut JobBatch<'_>) -> bool {
         assert!(self.answers.is_empty(), "a job with {} answers runs again", self.answers.len());
         if self.head.origin.request_id != 0 && !batch.leaves_receipts(self.head.origin.term) {
-            // Its node would conclude that it was not executed.
+            // The forwarding node would find no receipt, and conclude that the job was not
+            // executed. So the job must not be executed.
             self.answers.push(Err(Error::refused(Refusal::NotLeader)));
             return true;
         }
@@ -158,7 +160,7 @@ impl<T: Operation> Task for Job<T> {
             } else if shares_receipts && bytes - logged_bytes >= UNLOGGED_BYTES {
                 break;
             }
-            // The client retries it, so nothing may overtake it.
+            // The client retries this operation, so no later operation may overtake it.
             if matches!(answer, Err(error) if error.is_retried()) {
                 break;
             }
@@ -185,7 +187,8 @@ impl<T: Operation> Task for Job<T> {
             Err(JobError::Final(Error::OutcomeUnknown { .. })) if !self.has_entries => Err(JobError::Again),
             Err(failure) => Err(failure),
         };
-        // Its connection uses their memory again.
+        // The operations are released before the reply, so that the connection can reuse their
+        // memory.
         drop(self.operations);
         self.reply.send(finished);
     }

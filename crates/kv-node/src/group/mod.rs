@@ -96,13 +96,13 @@ pub use presence::{RequestIds, Sockets};
 pub use roll_calls::{RollCall, RollCalls};
 pub use scripts::Scripts;
 
-/// Batches that wait for the executor. Beyond it clients wait for room.
+/// The most batches that wait for the executor. Further clients wait for room.
 const MAX_WAITING: usize = 4096;
 
-/// The lag that is allowed beside the time for a failover.
+/// The part of a member's allowed lag that comes on top of the time for a failover.
 const ALLOWED_LAG: Duration = Duration::from_secs(4);
 
-/// What a group needs of its node.
+/// The services that a group needs from its node.
 pub trait Host: Send + Sync + 'static {
     /// The date of the system, in milliseconds since 1970.
     fn date(&self) -> u64;
@@ -144,19 +144,19 @@ pub struct Config {
     pub is_witness: bool,
 }
 
-/// See the module's documentation.
+/// One Raft group at this node, with its replica, store, executor and clock.
 pub struct Group {
     pub config: Config,
     /// The state that this node has applied.
     pub store: Store,
     /// Set once the replica has recovered.
     pub replica: Arc<OnceLock<Replica<KvMachine>>>,
-    /// What the replica loads, also before it is set.
+    /// The progress of the replica's load. It is available before `replica` is set.
     pub loading: LoadProgress,
     pub clock: Clock,
-    /// Begins when the node stops.
+    /// The signal that the node is stopping.
     pub stop: Stop,
-    /// Begins when the node sends its clients away, before it stops.
+    /// The signal that the node is draining its clients before it stops.
     drain: Stop,
     pub freezes: freezes::Freezes,
     freshness: freshness::Freshness,
@@ -180,7 +180,7 @@ pub struct Group {
     /// See [`Group::round_trip`], in microseconds.
     round_trip_us: AtomicU64,
     liveness: Arc<watchdog::Liveness>,
-    /// As of the last batch.
+    /// The counts of blocked clients, as of the executor's last batch.
     blocked_clients: Spin<presence::Counts>,
 }
 
@@ -243,7 +243,7 @@ impl Group {
         group
     }
 
-    /// Takes no further batch, and stops the scripts that run.
+    /// Refuses all further batches, and stops the running scripts.
     pub fn close(&self) {
         self.stop.begin();
         self.queue.close();
@@ -252,8 +252,10 @@ impl Group {
         self.store.changes().notify();
     }
 
+    /// Returns the replica.
+    ///
     /// # Panics
-    /// Before recovery.
+    /// If the replica has not recovered yet.
     pub fn replica(&self) -> &Replica<KvMachine> {
         self.replica.get().expect("a batch is routed here after recovery")
     }
@@ -288,7 +290,8 @@ impl Group {
         self.replica.get().is_some_and(Replica::caught_up)
     }
 
-    /// Whether it has been caught up at some call since its start. It stays true without a leader.
+    /// Whether any call since the node's start has found the replica caught up. The result stays
+    /// true without a leader.
     pub(crate) fn has_caught_up_once(&self) -> bool {
         let is_caught_up = self.is_caught_up();
         // Relaxed: the store has its own synchronization.
@@ -365,8 +368,8 @@ impl Group {
         self.round_trip_us.store(longest.as_micros() as u64, Ordering::Relaxed);
     }
 
-    /// The deadline of a call to a member that needs at most `near` in one data centre. It may have
-    /// to connect and log in first.
+    /// Returns the deadline for a call to a member. `near` is the time that the call needs within
+    /// one data centre. The deadline leaves time to connect and log in first.
     #[inline]
     pub fn call_deadline(&self, near: Duration) -> Instant {
         time::now() + near + self.round_trip() * 6
@@ -395,7 +398,8 @@ impl Group {
     /// Executes the first operations of a batch, at least one, and returns their answers.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`] if any of the batch may take effect, otherwise why none does.
+    /// [`Error::OutcomeUnknown`] if any operation of the batch may take effect. Any other error
+    /// says why none does.
     pub(crate) fn execute<'a, T: Operation>(
         &self,
         batch: impl Into<Operations<'a, T>>,
@@ -426,10 +430,10 @@ impl Group {
         self.write(&batch, lua, options)
     }
 
-    /// Gives the log the leader's time, in `entries` entries. Each removes some expired keys.
+    /// Appends `entries` entries with the leader's time. Each of them removes some expired keys.
     ///
     /// # Errors
-    /// Never [`Error::OutcomeUnknown`]: it may be repeated.
+    /// The error is never [`Error::OutcomeUnknown`], because the call is safe to repeat.
     fn log_time(&self, entries: usize, deadline: Instant) -> Result<(), Error> {
         match self.execute(&vec![BackgroundTask::Time; entries], RequestOptions::until(deadline)) {
             Err(Error::OutcomeUnknown { .. }) => Err(Error::refused(Refusal::DeadlineExceeded)),
@@ -457,7 +461,8 @@ impl Group {
         }
     }
 
-    /// One attempt of [`Group::write`]. `None` if it has no effect, and may be made again.
+    /// Makes one attempt of [`Group::write`]. Returns `None` if the attempt has no effect and may
+    /// be repeated.
     #[inline(always)]
     fn write_once<T: Operation>(
         &self,
@@ -484,7 +489,8 @@ impl Group {
         }
         match finished {
             Ok((answers, None)) => Ok(Some(answers)),
-            // No entry shows that this node still led when it executed the batch.
+            // The batch has no entry whose commit would prove that this node still led. So a read
+            // barrier must confirm that.
             Ok((answers, Some(term))) => {
                 self.confirm(options.deadline, options.read_mode)?;
                 Ok((self.leading_term()? == term).then_some(answers))
@@ -515,7 +521,7 @@ fn from_propose(error: &ProposeError) -> Error {
     }
 }
 
-/// What a failed barrier means for the client. Reading has no effect: trying again is always safe.
+/// Converts the error of a read barrier into that of the client. A read is always safe to retry.
 fn from_read(error: ReadError) -> Error {
     match error {
         ReadError::NotLeader { leader } => Error::NotExecuted { reason: Refusal::NotLeader, leader },

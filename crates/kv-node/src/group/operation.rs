@@ -1,5 +1,5 @@
-//! What the executor executes: programs, the requests of clerks (`requests.rs`), and background
-//! tasks.
+//! `Operation` is what the executor executes: a program, a request of the Rust client
+//! (`requests.rs`), or a background task.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -28,16 +28,16 @@ pub type Answer<T> = Result<<T as Operation>::Output, Error>;
 /// The answers to the first programs of a client's batch. Most batches have one program.
 pub type Answers = SmallVec<[Answer<Program>; 1]>;
 
-/// What is executed as one, and becomes at most one entry.
+/// A unit of work that is executed atomically, and becomes at most one log entry.
 pub trait Operation: Clone + Send + Sync + 'static {
     type Output: Clone + Send + 'static;
 
-    /// Whether it waits while a snapshot is late, and at a closed [gate](super::gate).
+    /// Whether the operation waits while a snapshot is late, and at a closed [gate](super::gate).
     const IS_THROTTLED: bool = true;
 
     fn needs(&self) -> Needs;
 
-    /// What it weighs in queues.
+    /// Returns the size with which the operation counts against the limits of queues.
     fn payload_bytes(&self) -> usize;
 
     /// About how many bytes an answer takes when it is sent.
@@ -48,11 +48,11 @@ pub trait Operation: Clone + Send + Sync + 'static {
         Self::answer_bytes(answer)
     }
 
-    /// Executes it. If the write batch is stopped afterwards, the answer has no meaning. After an
-    /// error the write batch has changed no key.
+    /// Executes the operation. If the write batch is stopped afterwards, the answer has no meaning.
+    /// After an error, the write batch has changed no key.
     fn execute(&self, write_batch: &mut WriteBatch<'_>, context: &mut Context<'_>) -> Answer<Self>;
 
-    /// The answer if it was stopped, and has changed nothing.
+    /// Returns the answer for an operation that was stopped, and has changed nothing.
     fn stopped(&self, stop: Stop) -> Answer<Self> {
         if let Stop::Redirect(redirect) = stop {
             return Err(redirect.error());
@@ -60,7 +60,7 @@ pub trait Operation: Clone + Send + Sync + 'static {
         Err(Error::from_reply(&stop.error("command")))
     }
 
-    /// Its Redis commands, if it consists of such.
+    /// Returns the Redis commands of the operation, if it consists of such commands.
     fn commands(&self) -> &[Call] {
         &[]
     }
@@ -70,15 +70,16 @@ pub trait Operation: Clone + Send + Sync + 'static {
         false
     }
 
-    /// Where a sharded cluster executes it.
+    /// Returns where a store with shards executes the operation.
     fn route(&self) -> Route {
         Route::Any
     }
 
-    /// Executes the first operations of a batch without writes. `None` if the executor must.
+    /// Executes the first operations of a batch without writes. Returns `None` if the executor must
+    /// execute them instead.
     ///
     /// # Errors
-    /// None was executed.
+    /// No operation was executed.
     fn read(
         _: &Group,
         _: &[Self],
@@ -89,8 +90,8 @@ pub trait Operation: Clone + Send + Sync + 'static {
     }
 
     /// Executes the first operations of a batch without writes and scripts on the applied state,
-    /// when the leader's clock shows `now`. `None` if they meet a key that has expired only by
-    /// that.
+    /// when the leader's clock shows `now`. Returns `None` if they meet a key that has expired by
+    /// that clock, but not yet by the log's time.
     fn read_applied(_: &Group, _: &[Self], _now: u64, _: RequestOptions) -> Option<Vec<Answer<Self>>> {
         None
     }
@@ -98,13 +99,14 @@ pub trait Operation: Clone + Send + Sync + 'static {
     /// Appends answers for a [receipt](kv_store::keyspace::receipts).
     fn put_receipt(_out: &mut Vec<u8>, _earlier: &[Answer<Self>], _last: &Answer<Self>) {}
 
-    /// How many of the first operations of a batch with these needs may take one way together; at
-    /// least one.
+    /// Returns how many of the first operations of a batch with these needs may be executed
+    /// together. The result is at least one.
     fn together(batch: &[Self], _: Needs) -> usize {
         batch.len()
     }
 
-    /// The answer to one that is about scripts, and must not wait for the executor.
+    /// Returns the answer to an operation such as `SCRIPT KILL`, which must not wait for the
+    /// executor.
     fn answer_at_once(&self, _: &Scripts) -> Option<Self::Output> {
         None
     }
@@ -112,27 +114,30 @@ pub trait Operation: Clone + Send + Sync + 'static {
     /// Loads the keys that operations are likely to read into the cache.
     fn prefetch(_: &WriteBatch<'_>, _: &[Self]) {}
 
-    /// What members before 0.3.0 get in place of its effects, if that is the operation itself.
+    /// Returns the command that members before 0.3.0 get instead of the operation's effects, if
+    /// that command is the operation itself.
     fn old_command(&self, _: &Answer<Self>) -> Option<&Command> {
         None
     }
 
-    /// Whether those members may give that command another outcome than the executor: they evict
-    /// sessions, and have their own limits for a transaction. The client then gets theirs.
+    /// Whether members before 0.3.0 may give the operation another outcome than the executor does.
+    /// They evict sessions, and have their own limits for a transaction. The client then gets their
+    /// outcome.
     fn is_opaque(&self) -> bool {
         false
     }
 
-    /// The answer to such an operation.
+    /// Converts the outcome of such an opaque operation into its answer.
     fn from_outcome(outcome: Outcome) -> Self::Output {
         unreachable!("only opaque operations are answered by {outcome:?}")
     }
 }
 
-/// A list of operations. A job of the executor shares it if it has an owner, and else copies it.
+/// A borrowed list of operations. A job of the executor shares the list if it has an owner, and
+/// otherwise copies it.
 pub(crate) struct Operations<'a, T> {
     list: &'a [T],
-    /// Begins with `list`.
+    /// A shared list that begins with the operations of `list`.
     owner: Option<&'a Arc<Vec<T>>>,
 }
 
@@ -268,7 +273,8 @@ impl Operation for Program {
             }
             None => Err(Error::OutcomeUnknown { reason: "its long reply was lost with the leader".into() }),
         };
-        // The write first: it must not be repeated.
+        // The write's answer is the first to get room in the receipt, because the write must not be
+        // repeated.
         let mut answers: Vec<_> = earlier.iter().chain([last]).rev().map(kept).collect();
         answers.reverse();
         put_answers(out, &answers, Types::All);
@@ -291,7 +297,7 @@ impl Operation for Program {
 
 #[inline]
 fn is_kill(program: &Program) -> bool {
-    // Both have two words, and a command that runs a script has more.
+    // `SCRIPT KILL` and `FUNCTION KILL` have two words, and a command that runs a script has more.
     let has_more_words = matches!(program, Program::Received(it) if it.count() > 2);
     !has_more_words && program.needs().lua && is_one_of(program, &["script|kill", "function|kill"])
 }
@@ -308,14 +314,14 @@ fn is_one_of(program: &Program, names: &[&str]) -> bool {
     }
 }
 
-/// What the leader writes for itself.
+/// A write that the leader makes without a client.
 #[derive(Clone)]
 pub(super) enum BackgroundTask {
-    /// Gives the log the time.
+    /// Appends an entry with the leader's time.
     Time,
-    /// Does nothing itself: keys are evicted before each operation.
+    /// Does nothing itself. It causes eviction, because keys are evicted before each operation.
     Evict,
-    /// Keeps the texts of scripts that have only read.
+    /// Caches the texts of scripts that have only read.
     Keep(Texts),
     /// See [`tick`](presence::BlockedClients::tick). The connections to the `lost` members are
     /// broken.
@@ -325,7 +331,7 @@ pub(super) enum BackgroundTask {
 impl Operation for BackgroundTask {
     type Output = ();
 
-    /// Reads may wait for it.
+    /// A background task is never throttled, because reads may wait for it.
     const IS_THROTTLED: bool = false;
 
     fn needs(&self) -> Needs {

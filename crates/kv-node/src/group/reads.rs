@@ -1,5 +1,5 @@
-//! Batches without a write. They pass a read barrier and read the applied state, beside the
-//! executor. A follower reads its own state, at a point that the leader has confirmed.
+//! Executes batches without a write. They pass a read barrier and read the applied state, without
+//! the executor. A follower reads its own state, at a point that the leader has confirmed.
 //!
 //! A key expires when an entry of the log carries a time that is not before its deadline. If a read
 //! meets a key that has expired by the leader's clock only, the log gets that time first. So no
@@ -50,7 +50,8 @@ impl Group {
         };
         let mut answers = attempt()?;
         if answers.is_none() && options.origin.is_shared {
-            // Only the client with the expired key waits for the executor.
+            // The shared job is split, so that only the client with the expired key waits for the
+            // executor.
             return Ok(Some(vec![Err(Error::refused(Refusal::Skipped))]));
         }
         if answers.is_none() {
@@ -58,11 +59,12 @@ impl Group {
             answers = attempt()?;
         }
         if let Some(texts) = context.texts {
-            // The client does not wait for a long script of another one. If the queue is full, it
-            // gets NOSCRIPT later and sends the text again.
+            // The client does not wait for a long script of another client. If the queue is full,
+            // this client gets NOSCRIPT later and sends the text again.
             self.try_queue(BackgroundTask::Keep(texts), options);
         }
-        // The executor may know a text that is not applied yet.
+        // If a script's text was missing, the executor runs the batch, because it may know a text
+        // that is not applied yet.
         Ok(if context.has_missed { None } else { answers })
     }
 
@@ -136,7 +138,7 @@ impl Group {
                 break;
             }
         }
-        // Last, because the cluster may have become a shard meanwhile.
+        // This check comes last, because the cluster may have become a shard during the reads.
         if self.store.routes().is_some() { vec![Err(NOT_ROUTED)] } else { answers }
     }
 

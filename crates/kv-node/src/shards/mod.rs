@@ -103,13 +103,14 @@ const CALL_TIME: Duration = Duration::from_secs(5);
 /// Pause before such a retry.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
-/// How long a request waits for a shard that it can do without.
+/// How long a request waits for a shard whose answer is optional.
 const OPTIONAL_TIME: Duration = Duration::from_millis(500);
 
 /// Most bytes of effects in one word.
 const WORD_BYTES: usize = 1 << 20;
 
-/// The way to the leaders of all shards. It is a trait so that tests can lose and repeat calls.
+/// The connection to the leaders of all shards. It is a trait so that tests can lose and repeat
+/// calls.
 pub trait Leaders: Send + Sync {
     /// Has the node's own shard execute the first programs of a batch, at least one.
     fn run_here(&self, batch: &[Program], options: &RequestOptions) -> Answers;
@@ -186,7 +187,7 @@ impl Shards {
         }
     }
 
-    /// Has `shard` execute one program that can do without that shard: it does not wait for an
+    /// Has `shard` execute one program whose answer is optional. The call does not wait for an
     /// election.
     fn try_in(&self, shard: ShardId, program: &Program, options: RequestOptions) -> Answer<Program> {
         self.await_leader(shard, options.deadline.min(self.group.call_deadline(OPTIONAL_TIME)))?;
@@ -233,14 +234,14 @@ impl Shards {
     }
 }
 
-/// One of the commands of `redis/shards.rs`.
+/// Returns a program with one of the commands of `redis/shards.rs`.
 pub fn command(name: &'static str, arguments: impl IntoIterator<Item = Bytes>) -> Program {
     let words = [Bytes::from(name)].into_iter().chain(arguments).collect();
     Program::Single(Call { database: RESERVED_DATABASE, words })
 }
 
-/// A write that removes a key which never exists. The leader answers it after all that it has
-/// executed.
+/// Returns a write that removes a key which never exists. The leader answers it only after all
+/// writes that it has executed before.
 pub fn write_without_effect() -> Program {
     command("DEL", [reserved::key(reserved::SETTING, b"")])
 }
@@ -249,7 +250,7 @@ pub fn word(number: impl Into<u64>) -> Bytes {
     number.into().cast_signed().to_string().into()
 }
 
-/// Encoded effects as words.
+/// Splits encoded effects into the words of a command.
 fn words(effects: Bytes) -> impl Iterator<Item = Bytes> {
     (0..effects.len())
         .step_by(WORD_BYTES)

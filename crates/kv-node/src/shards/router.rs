@@ -1,4 +1,5 @@
-//! The router: sends each program of a batch to the owner of its slot, and answers in order.
+//! The router sends each program of a batch to the shard that owns its slot, and returns the
+//! answers in order.
 //!
 //! The programs for one shard keep their order, and so do those of one slot while it moves.
 //! Different shards work at the same time. A program is sent again only after [`Redirect`].
@@ -23,7 +24,7 @@ const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(1
 
 const NOT_LOCAL: &str = "ERR Script attempted to access a non local key in a cluster node";
 
-/// The listener of a client.
+/// The port at which a client is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Port {
     /// The node answers for all shards.
@@ -32,7 +33,7 @@ pub enum Port {
     Cluster,
 }
 
-/// Pauses that grow, until a deadline.
+/// Growing pauses between attempts, until a deadline.
 pub(crate) struct Backoff {
     next: Duration,
     options: RequestOptions,
@@ -44,6 +45,8 @@ impl Backoff {
         Backoff { next: PAUSES[0], options, first_pause: None }
     }
 
+    /// Pauses before the next attempt.
+    ///
     /// # Errors
     /// No time is left for another attempt.
     pub(crate) fn pause(&mut self) -> Result<(), Error> {
@@ -82,7 +85,8 @@ impl Shards {
         }
     }
 
-    /// Repeats a batch whose leader is in a shard already, until this node has applied that entry.
+    /// Retries a batch whose leader already belongs to a shard, until this node has applied the
+    /// entry that has enabled sharding.
     #[cold]
     fn follow_redirect(
         &self,
@@ -194,15 +198,16 @@ impl Shards {
     }
 }
 
-/// Programs on their way.
+/// The programs of a batch that are being executed at several shards, with their answers so far.
 struct Scattered<'a> {
     batch: &'a [Program],
-    /// A script without keys gets the slot that it turns out to need.
+    /// The slot of each program. A script without declared keys gets the slot that it turns out to
+    /// need.
     slots: Vec<Option<u16>>,
     answers: Vec<Option<Answer<Program>>>,
-    /// The owners that shards have named.
+    /// The owners of slots, as the redirects of shards have named them.
     hints: BTreeMap<u16, ShardId>,
-    /// Of the answers.
+    /// The size of the answers so far, in bytes.
     bytes: usize,
     port: Port,
 }
@@ -222,7 +227,7 @@ impl Scattered<'_> {
         groups
     }
 
-    /// Takes the answers of a shard. Returns the last one if its program is to be sent again.
+    /// Records the answers of a shard. Returns the last answer if its program must be sent again.
     fn note(
         &mut self,
         routes: &Routes,
@@ -263,7 +268,8 @@ impl Scattered<'_> {
         let Redirect { slot, owner: Some(owner) } = redirect else { return Some(redirect) };
         let own_slot = *self.slots[index].get_or_insert(slot);
         if own_slot != slot {
-            // Its own slot is served by `shard`, or that would have been named.
+            // `shard` serves the program's own slot, or the redirect would name that slot. So the
+            // script has used a key of another shard.
             self.set_answer(index, Ok(Reply::Error(NOT_LOCAL.into())));
             return None;
         }
@@ -275,7 +281,8 @@ impl Scattered<'_> {
             self.hints.insert(slot, owner);
             return Some(redirect);
         }
-        // The client's map is old, so many of its programs are for that owner.
+        // The client's slot map is outdated, so its other programs for that owner are redirected,
+        // too.
         for (answer, other) in self.answers.iter_mut().zip(&self.slots).skip(index) {
             let is_there =
                 |other: &u16| *other == slot || (routes.owner(*other) == Some(owner) && owner != shard);
@@ -285,8 +292,7 @@ impl Scattered<'_> {
         None
     }
 
-    /// Gives up the programs from the first open one on, except those before a write that has an
-    /// answer.
+    /// Drops the programs from the first unanswered one on, except those before an answered write.
     fn shorten(&mut self) {
         let first_open = self.answers.iter().position(Option::is_none).unwrap_or(self.answers.len());
         let has_written = |index: &usize| self.answers[*index].is_some() && self.batch[*index].needs().writes;

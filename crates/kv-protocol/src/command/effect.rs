@@ -1,5 +1,5 @@
-//! Effects: what the log holds of a write. The leader executes the command, and all nodes apply its
-//! effects.
+//! Effects are what the log holds of a write. The leader executes the command, and all nodes apply
+//! its effects.
 //!
 //! ```text
 //!   3 | time (ms; 0 leaves the time as it is) | effect | effect | ...       since version 7
@@ -36,7 +36,7 @@ pub enum Effect<B = Bytes> {
     Patch { database: u8, key: B, offset: usize, bytes: B },
     /// Changes the deadline of a key that exists.
     Expire { database: u8, key: B, deadline: u64 },
-    /// Sets a key to what another one holds, with its deadline.
+    /// Copies the value and the deadline of another key.
     Copy { database: u8, key: B, from_database: u8, from: B },
     /// Removes a key.
     Remove { database: u8, key: B },
@@ -44,23 +44,25 @@ pub enum Effect<B = Bytes> {
     Flush { database: u8 },
     /// Notes the outcome of a clerk's write.
     Remember(Box<Remembered>),
-    /// Makes [edits](Edit) to a collection. An empty one does not exist.
+    /// Makes [edits](Edit) to a collection. A collection that becomes empty no longer exists.
     Edit { database: u8, key: B, kind: Kind, edits: B },
     /// Exchanges the keys of two databases that clients see.
     Swap { one: u8, other: u8 },
     /// Gives a message to the subscribers of all nodes.
     Message(Message),
-    /// Gives a blocked client its encoded reply. An empty one has it ask again.
+    /// Gives a blocked client its encoded reply. An empty reply makes the client ask again.
     Served { request_id: u64, reply: B },
-    /// Gives a blocked client a reply that has taken something, since version 8. A [reserved
-    /// key](super::reserved::reply_key) holds it until the deadline.
+    /// Gives a blocked client a reply that has taken an element, since version 8. A
+    /// [reserved key](super::reserved::reply_key) holds the reply until the deadline.
     Kept { request_id: u64, reply: B, deadline: u64 },
-    /// Gives the node that has forwarded a batch the encoded answers since its last receipt.
-    /// Only an author follows it.
+    /// Gives the node that has forwarded a batch the encoded answers since its last receipt. Only
+    /// an `Author` effect may follow a receipt.
     Receipt { request_id: u64, answers: B },
-    /// Names the connection that has made the entry and wants no invalidations for it. It is last.
+    /// Names the connection that has made the entry and wants no invalidations for it. It is the
+    /// last effect of its entry.
     Author(u64),
-    /// Says that the removals of its entry are evictions, since version 10. It is last.
+    /// Marks the removals of its entry as evictions, since version 10. It is the last effect of its
+    /// entry.
     Evictions,
 }
 
@@ -149,7 +151,7 @@ impl<B: AsRef<[u8]>> Effect<B> {
         }
     }
 
-    /// The key that it changes, with its database.
+    /// Returns the key that the effect changes, with its database.
     #[inline]
     pub fn key(&self) -> Option<(u8, &B)> {
         match self {
@@ -163,7 +165,7 @@ impl<B: AsRef<[u8]>> Effect<B> {
         }
     }
 
-    /// Whether it may make the data larger.
+    /// Whether the effect may make the data larger.
     #[inline]
     pub fn adds_data(&self) -> bool {
         match self {
@@ -173,7 +175,8 @@ impl<B: AsRef<[u8]>> Effect<B> {
         }
     }
 
-    /// Appends its binary form. A caller that names the variant gets only the code of that.
+    /// Appends the binary form of the effect. If the caller names the variant, only the code for
+    /// that variant is compiled into the caller.
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub fn put(&self, out: &mut Vec<u8>) {
         match self {
@@ -249,7 +252,7 @@ fn put_key(out: &mut Vec<u8>, tag: u8, database: u8, key: &[u8]) {
     put_bytes(out, key);
 }
 
-/// Reads effects where they lie.
+/// `EffectReader` decodes effects in place, without copying their bytes.
 #[derive(Clone)]
 pub struct EffectReader<'a> {
     source: &'a Bytes,
@@ -283,7 +286,7 @@ impl<'a> EffectReader<'a> {
         self.take_with(|effect| effect)
     }
 
-    /// Calls `then` with the next effect. It is compiled apart for the two frequent kinds.
+    /// Calls `then` with the next effect. `then` is compiled separately for the two frequent kinds.
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub fn take_with<T>(&mut self, then: impl FnOnce(Effect<&'a [u8]>) -> T) -> Result<T, DecodeError> {
         Ok(match self.byte()? {
@@ -302,7 +305,8 @@ impl<'a> EffectReader<'a> {
                 then(Effect::Edit { database, key, kind, edits })
             }
             tag => {
-                // A reference to this reader would keep it out of the registers.
+                // The rare kinds use a clone, because a reference to this reader would keep it out
+                // of the CPU's registers.
                 let mut reader = self.clone();
                 let effect = reader.take_other(tag)?;
                 *self = reader;

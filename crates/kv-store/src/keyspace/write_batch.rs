@@ -1,4 +1,5 @@
-//! The keys as commands see them: a state, and the changes of the entry that is being made.
+//! `WriteBatch` shows the keys as commands see them: a state of the store, and the changes of the
+//! entry that is being made.
 //!
 //! ```text
 //!   leader      command ──► WriteBatch::apply(effect) ──► Pending
@@ -46,23 +47,23 @@ use super::usage::Tick;
 pub(crate) use meter::{CHANGE_WORK, ELEMENT_WORK, KEY_WORK};
 pub use meter::{MAX_REPLY_BYTES, MAX_WORK};
 
-/// See the module's documentation.
+/// A view of the keys through which a command reads and changes them.
 pub struct WriteBatch<'a> {
     contents: &'a Contents,
-    /// The revision of the store that it reads; `u64::MAX` in the state machine.
+    /// The revision of the store that the batch reads. It is `u64::MAX` in the state machine.
     revision: u64,
     /// The counts of the store at `revision`.
     counts: &'a Counts,
-    /// The entry that is being made, or `revision` for a read.
+    /// The index of the entry that is being made, or `revision` for a read.
     index: u64,
-    /// Keys whose deadline this has reached do not exist.
+    /// The time for expiry: a key whose deadline is not after this time does not exist.
     time: u64,
     /// The clock of the leader. It may be ahead of `time`.
     now: u64,
     /// The time of the log before this entry.
     logged_time: u64,
     database: u8,
-    /// `None` for a read.
+    /// The changes that are not applied yet. A read has `None`.
     pending: Option<&'a mut Pending>,
     /// The time in the header of the entry; 0 if it has none.
     entry_time: u64,
@@ -81,7 +82,8 @@ pub struct WriteBatch<'a> {
     needs_time: Cell<bool>,
     /// See [`WriteBatch::has_looked_up`].
     has_looked_up: Cell<bool>,
-    /// Set in a shard, but not in the state machine: it applies what the leader has decided.
+    /// The slots that this shard owns. The state machine has `None`, because it applies what the
+    /// leader has already checked.
     ownership: Option<Arc<Ownership>>,
     following: source::Following,
     /// Whether this entry may have changed `ownership` or `following`.
@@ -103,7 +105,7 @@ pub struct Bounds {
     pub reply_bytes: usize,
     /// `max_memory`; 0 is no limit.
     pub memory_bytes: u64,
-    /// What the container of the node leaves for the data and the changes of one entry.
+    /// The memory that the node's container leaves for the data and the changes of one entry.
     pub container_bytes: u64,
 }
 
@@ -146,11 +148,11 @@ impl<'a> Role<'a> {
 /// The executor's side of a write batch.
 struct Writer<'a> {
     subscriber_counts: Option<&'a mut SubscriberCounts>,
-    /// The entry so far.
+    /// The bytes of the entry so far.
     entry: &'a mut Vec<u8>,
-    /// Where its effects begin.
+    /// The offset in `entry` at which the effects begin.
     start: usize,
-    /// The memory of the store.
+    /// The bytes of memory that the store takes.
     stored_bytes: i64,
     /// What the entry adds to the memory of the store. Counted only with a limit on memory.
     growth: Growth,
@@ -200,7 +202,7 @@ impl<'a> WriteBatch<'a> {
         }
     }
 
-    /// The newest state, for the effects of entry `index`.
+    /// Returns a write batch on the newest state, for the effects of entry `index`.
     pub(crate) fn for_entry(
         contents: &'a Contents,
         counts: &'a Counts,
@@ -210,7 +212,7 @@ impl<'a> WriteBatch<'a> {
         WriteBatch::new(contents, u64::MAX, counts, index, time)
     }
 
-    /// Lets it make changes in `pending`.
+    /// Lets the write batch make changes, which it records in `pending`.
     #[inline]
     pub(crate) fn set_pending(&mut self, pending: &'a mut Pending) {
         self.pending = Some(pending);
@@ -227,7 +229,7 @@ impl<'a> WriteBatch<'a> {
         self.pending_mut().begin(index);
     }
 
-    /// For the commands in an entry of an older release.
+    /// Lets the write batch execute the commands in an entry of an older release.
     pub(crate) fn with_old_rules(self, rules: Rules, value_bytes: usize) -> WriteBatch<'a> {
         let bounds = Bounds { value_bytes: value_bytes.min(MAX_VALUE_BYTES), ..self.bounds };
         WriteBatch { role: Role::OldEntry(rules), bounds, ..self }
@@ -347,7 +349,8 @@ impl<'a> WriteBatch<'a> {
     /// Begins entry `index`, in place of one that was not [sealed](WriteBatch::seal).
     #[inline(always)]
     pub fn begin(&mut self, index: u64) {
-        /// An entry with a time also removes some expired keys.
+        /// At least one in this number of entries carries the time, because such an entry also
+        /// removes some expired keys.
         const ENTRIES_PER_TIME: u64 = 64;
         assert!(index > self.revision, "entry {index} begins on revision {}", self.revision);
         let has_time = self.time > self.logged_time || index.is_multiple_of(ENTRIES_PER_TIME);
@@ -402,7 +405,8 @@ impl<'a> WriteBatch<'a> {
         (self.effect_bytes() > 0 || writer.is_claimed || self.needs_time()).then_some(writer.entry)
     }
 
-    /// Ends the entry: later ones see its changes. Returns about the bytes that it has allocated.
+    /// Ends the entry, so that later entries see its changes. Returns about how many bytes it has
+    /// allocated.
     #[inline(always)]
     pub fn seal(&mut self) -> usize {
         assert!(self.time >= self.logged_time, "time {} follows {}", self.time, self.logged_time);
@@ -443,7 +447,7 @@ impl<'a> WriteBatch<'a> {
         self.index - u64::from(self.role.is_executor())
     }
 
-    /// Whether the entry does more than remove keys. A full disk refuses it then.
+    /// Whether the entry does more than remove keys. A node with a full disk refuses such an entry.
     pub fn adds_data(&self) -> bool {
         self.role.writer().is_some_and(|writer| writer.adds_data)
     }
@@ -454,20 +458,20 @@ impl<'a> WriteBatch<'a> {
         if let Role::Executor(writer) = &self.role { writer.entry.len() - writer.start } else { 0 }
     }
 
-    /// Whether it belongs to an entry of an older release, whose commands every node executes.
-    /// Commands do not ask: those that differ have rows in `legacy/commands.rs`.
+    /// Whether the write batch belongs to an entry of an older release, whose commands every node
+    /// executes. Commands do not call this: those that differ have rows in `legacy/commands.rs`.
     pub(crate) fn is_old(&self) -> bool {
         matches!(self.role, Role::OldEntry(_))
     }
 
-    /// Whether the log must have the leader's time before the replies are sent. A command has met a
-    /// key that has expired by it and not by the time of the log, or watches a key while the log
-    /// has no time at all.
+    /// Whether the log must get the leader's time before the replies are sent. That is the case if
+    /// a command has met a key that has expired by the leader's clock but not by the log's time. It
+    /// is also the case if a command watches a key while the log has no time at all.
     pub fn needs_time(&self) -> bool {
         self.needs_time.get() && !self.has_source()
     }
 
-    /// Makes the log get the leader's time, and remove some expired keys.
+    /// Makes the entry carry the leader's time, so that it also removes some expired keys.
     pub fn log_time(&mut self) {
         self.advance_time(self.time);
         self.claim_revision();

@@ -22,14 +22,16 @@ const TURN_KEYS: usize = 1024;
 /// The progress through the entries that are stored together.
 pub(super) struct Storing<'a> {
     set: &'a ChangeSet,
-    /// The last of them. A version that is replaced until there is skipped.
+    /// The index of the last of these entries. A version that is replaced up to that entry is
+    /// skipped.
     last: u64,
-    /// The store lacks a skipped version until this entry. Its hash has no meaning meanwhile.
+    /// Until this entry, the store lacks a skipped version, and so its state hash has no meaning.
     skips_until: u64,
     keys: usize,
     /// The versions among `keys` that were skipped.
     skipped: usize,
-    /// See [`KvMachine::write_key`]. Old entries do not.
+    /// Whether keys that may vanish are noted, see [`KvMachine::write_key`]. It is false for
+    /// entries of older releases.
     notes_vanishing: bool,
     /// The change that will remove a [transient](super::transients) key.
     transient: Option<Changed<'a>>,
@@ -51,7 +53,8 @@ impl KvMachine {
         self.fresh.reserve(changes, set.bytes_of(changes));
         for some in entries.chunks(PREFETCHED_ENTRIES) {
             let changes = some[0].changes.start()..some[some.len() - 1].changes.end();
-            // Also for keys that a command has read: that was an fsync ago, often on another core.
+            // Keys that a command has read are prefetched, too. That read was an fsync ago, and
+            // often on another core.
             if changes.len() > 1 {
                 // Most entries use one database.
                 let database = self.contents.database(set.change(changes.start).database());
@@ -201,7 +204,7 @@ impl KvMachine {
     #[inline(never)]
     fn write_change(&mut self, storing: &mut Storing<'_>, change: Changed<'_>) {
         let (index, database, key) = (change.index(), change.database(), change.hashed_key());
-        // The first call is compiled for a short string, and lacks all that other values need.
+        // The first call is compiled for a short string, without the code that other values need.
         if let Some(value) = change.short() {
             return self.write_key(index, database, key, Some(value), storing.notes_vanishing);
         }

@@ -1,8 +1,9 @@
 //! Turns committed entries into [change sets](crate::keyspace::change_set). A leader takes those of
 //! its executor, and any other node makes them from the effects.
 //!
-//! A set is stored at once or in parts of whole entries, before the next publication at the latest.
-//! The state does not depend on where the sets and parts end, nor on who has made them.
+//! A change set is stored at once or in parts of whole entries, at the latest before the next
+//! publication. The resulting state does not depend on where the sets and parts end, or on which
+//! node has made them.
 
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
@@ -22,8 +23,8 @@ use crate::keyspace::table;
 use crate::keyspace::{ChangeSet, Pending, WriteBatch};
 
 /// Replaced values stay in memory until the next publication. When entries have allocated
-/// `MAX_UNPUBLISHED_BYTES`, or their share of the budget, it comes before the end of the batch: a
-/// thousand short entries may each build a large value.
+/// `MAX_UNPUBLISHED_BYTES`, or their share of the budget, the publication comes before the end of
+/// the batch. Otherwise a thousand short entries could each build a large value.
 const MAX_UNPUBLISHED_BYTES: usize = 16 << 20;
 
 /// With this number of stored changes, a publication comes before the next set. The buffer of the
@@ -61,7 +62,8 @@ struct Adopted {
     set: Arc<ChangeSet>,
     /// The log takes all entries of a set or none. Only a later leader replaces some of them.
     term: Term,
-    /// Numbers of entries.
+    /// The number of the set's entries that are stored. `committed` counts those that are
+    /// committed.
     stored: usize,
     committed: usize,
 }
@@ -99,7 +101,8 @@ impl KvMachine {
     /// If `index` is not above every one before it.
     pub fn apply_command(&mut self, index: u64, command: Bytes) -> Outcome {
         let mut outcome = SmallVec::<[Outcome; 1]>::new();
-        // Without an outcome it cannot be read.
+        // The error can be ignored: a command that cannot be decoded leaves no outcome, and is
+        // reported as malformed below.
         let _ = self.take_entries(&alone(EntryId { term: 0, index }, command), 0..1, &mut outcome);
         self.store_entries();
         self.index = index;
@@ -137,7 +140,7 @@ impl KvMachine {
         MAX_UNPUBLISHED_BYTES.min(self.store.budget.share())
     }
 
-    /// Takes the first of the entries at some positions of a run. Returns how many.
+    /// Takes the first entries among `positions` of a run. Returns how many it has taken.
     fn take_entries(
         &mut self,
         run: &Run,
@@ -223,7 +226,7 @@ impl KvMachine {
     /// flush gets a set of its own: what it keeps depends on which expired keys the entries before
     /// it have removed.
     fn add_effects(&mut self, run: &Run, positions: Range<usize>) -> Result<usize, DecodeError> {
-        /// No effect asks for them.
+        /// Empty counts are enough, because no effect reads them.
         static COUNTS: LazyLock<Counts> = LazyLock::new(Counts::default);
         self.prefetch_lookups(run, positions.clone());
         let max_bytes = self.max_unpublished_bytes();
@@ -246,7 +249,7 @@ impl KvMachine {
                     return self.add_effects(run, positions);
                 }
                 Err(error) if count == 0 => return Err(error),
-                // It is the first one of the next call.
+                // This entry is left for the next call.
                 Ok(Added::Flush | Added::Nothing) | Err(_) => break,
             }
             let allocated = write_batch.seal();
@@ -290,15 +293,16 @@ impl KvMachine {
             self.store_set(&set, entries);
         } else if let Some(set) = self.unstored.pending.close() {
             self.store_set(&set, &set.entries);
-            // Its memory is used again.
+            // Dropping the set first lets `advance` reuse its memory.
             drop(set);
             self.unstored.pending.advance(self.index);
             self.unstored.time = 0;
         }
     }
 
-    /// Loads the key that the first effect of each entry reads into the cache, so that their waits
-    /// for memory overlap. That decodes and hashes it twice, which pays only in a large store.
+    /// Prefetches the key that the first effect of each entry reads, so that the cache misses
+    /// overlap. The effect is then decoded and its key hashed twice, which pays only in a large
+    /// store.
     fn prefetch_lookups(&self, run: &Run, positions: Range<usize>) {
         if !table::is_large(self.used_totals().map(|totals| totals.counts.keys as usize).sum()) {
             return;
@@ -318,9 +322,9 @@ impl KvMachine {
 /// What [`add_entry`] has found.
 enum Added {
     Effects,
-    /// It empties a database. Unless it is alone in its set, that was not added.
+    /// The entry empties a database. The flush was added only if it is alone in its set.
     Flush,
-    /// It is of a kind without effects.
+    /// The entry is of a kind that has no effects.
     Nothing,
 }
 

@@ -65,7 +65,7 @@ impl KvMachine {
         Outcome::Stored { stored: true, previous: Some(encode_replies(&replies)) }
     }
 
-    /// Makes a change. Only a [`Choice`](kv_protocol::command::Choice) has a limit of its own for
+    /// Applies one write. Only a [`Choice`](kv_protocol::command::Choice) has its own limit for
     /// values.
     fn change(&mut self, index: u64, write: Write, value_bytes: usize) -> Outcome {
         if let Err(error) = write.check(&BOUNDS) {

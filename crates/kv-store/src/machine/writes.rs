@@ -5,7 +5,7 @@
 //!   write_key ──► set, remove ──► put ──► Database::put ──► its page
 //! ```
 //!
-//! The value is borrowed all the way, and the page copies it from the change set.
+//! The value is borrowed through all calls, until the page copies it from the change set.
 
 use bytes::Bytes;
 
@@ -37,9 +37,9 @@ impl KvMachine {
         self.set(index, database, key, HeldValue::of(&datum));
     }
 
-    /// With `notes_vanishing`, it notes a key that may be gone before a removal is noted for it:
-    /// the entry has set and removed it, or it gets its first deadline. A key that has expired is
-    /// removed only later.
+    /// Sets or removes one key. With `notes_vanishing`, it also notes a key that may be gone before
+    /// its removal is noted. That is a key that the entry has set and removed, or one that gets its
+    /// first deadline, because an expired key is removed only later.
     #[inline(always)]
     pub(super) fn write_key(
         &mut self,
@@ -63,7 +63,8 @@ impl KvMachine {
                 if notes_vanishing && !has_existed {
                     self.contents.departed.note(database, key.bytes, index);
                 }
-                // Otherwise its tombstone has noted it.
+                // If the key existed and the log has a time, its tombstone has already noted the
+                // removal.
                 !has_existed || time == 0
             }
         };
@@ -81,7 +82,7 @@ impl KvMachine {
         }
     }
 
-    /// Sets a key. An entry sets a key at most once. Returns the deadline that it had.
+    /// Sets a key, and returns its previous deadline. An entry sets a key at most once.
     #[inline(always)]
     fn set(&mut self, index: u64, database: u8, key: HashedKey<'_>, value: HeldValue<'_>) -> u64 {
         if self.is_in_history(database, key.bytes) {
@@ -104,7 +105,7 @@ impl KvMachine {
         self.put(database, key, &Held { revision: index, string: Some(value) }, added.due)
     }
 
-    /// Removes a key and gives its value, if it was there and had not expired.
+    /// Removes a key. Returns its value if the key existed and had not expired.
     pub(super) fn unset(&mut self, index: u64, database: u8, key: &[u8]) -> Option<Bytes> {
         self.remove(index, database, key.into(), |old| old.datum().item)
             .filter(|old| !old.has_expired(self.time))?
@@ -143,7 +144,7 @@ impl KvMachine {
         !is_hidden(database, key) && !self.shard.is_foreign(key) && !self.shard.handover.is_silent
     }
 
-    /// Notes for watches and for `WATCH` that a key is gone which entry `written` has set.
+    /// Notes the removal of a key that entry `written` has set, for watches and for `WATCH`.
     #[inline(always)]
     pub(super) fn note_removal(&mut self, index: u64, database: u8, key: &[u8], written: u64) {
         if self.is_in_history(database, key) {
@@ -156,8 +157,8 @@ impl KvMachine {
         }
     }
 
-    /// Replaces what a key holds by a version that is [`due`](HeldValue::due) then. Takes the old
-    /// one out of the counts and the hash, and returns its deadline.
+    /// Replaces the value of a key by a version that is then [`due`](HeldValue::due). Takes the old
+    /// version out of the counts and the state hash, and returns its deadline.
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn put(&mut self, database: u8, hashed: HashedKey<'_>, new: &Held<'_>, due: Due) -> u64 {
         let key = hashed.bytes;

@@ -4,8 +4,8 @@
 //!   words ──► catalog::find ──► Spec ──► arity, rights, version ──► function(WriteBatch, Words) ──► Reply
 //! ```
 //!
-//! A function looks at its arguments first and applies its effects last, so that one that fails has
-//! changed nothing. Only the leader executes it. Replies and errors are Redis' own.
+//! A function checks its arguments first and applies its effects last, so a command that fails has
+//! changed nothing. Only the leader executes a write. Replies and errors are those of Redis.
 //!
 //! All nodes still execute the commands in entries of releases before 0.3.0. Before you change the
 //! reply, the effects or the work of such a command, give it a row in `legacy/commands.rs`.
@@ -110,7 +110,7 @@ fn wrong_type() -> ErrorReply {
     WRONG_TYPE.into()
 }
 
-/// Why a command has changed nothing: the error line, with its code.
+/// The error of a command that has changed nothing: the error line, with its code.
 #[derive(Debug)]
 pub struct ErrorReply(pub Cow<'static, str>);
 
@@ -162,7 +162,7 @@ impl Spec {
         }
         let effect_bytes = batch.effect_bytes();
         let key = words.get(1).unwrap_or(&words[0]);
-        // Each of these calls would copy a reply that it returned.
+        // The reply is stored in a variable, because each nested call would copy a returned reply.
         let mut reply = None;
         batch.with_first_key(
             key,
@@ -318,7 +318,7 @@ impl OptionName {
     }
 }
 
-/// Walks over the options behind a command's fixed words.
+/// An iterator over the options that follow the fixed words of a command.
 pub(crate) struct Options<'a> {
     words: Words<'a>,
     next: usize,
@@ -336,7 +336,7 @@ impl<'a> Options<'a> {
         Some(OptionName::of(word))
     }
 
-    /// Words behind the option just read.
+    /// Returns the number of words after the option that was just read.
     fn left(&self) -> usize {
         self.words.len() - self.next
     }
@@ -492,7 +492,7 @@ pub(crate) fn optional(value: Option<Bytes>) -> Reply {
     if let Some(value) = value { Reply::Bulk(value) } else { Reply::Null }
 }
 
-/// 1 or 0.
+/// Returns the integer reply 1 for true, and 0 for false.
 pub fn flag(is_set: bool) -> Reply {
     Reply::Integer(i64::from(is_set))
 }
@@ -501,7 +501,7 @@ pub fn count(number: usize) -> Reply {
     Reply::Integer(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// The function of a command that asks for what is always so.
+/// Replies `OK`. It is the function of commands that ask for what is always the case.
 fn ok(_: Words<'_>) -> Result {
     Ok(Reply::OK)
 }

@@ -75,7 +75,7 @@ enum Condition {
     Always,
     Absent,
     Present,
-    /// The value compares so with the word at this index.
+    /// The value must pass this comparison with the word at this index.
     Compared(Comparison, usize),
 }
 
@@ -168,7 +168,7 @@ impl SetOptions {
 
 fn get(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let reply = |found: Option<(Bytes, u64)>| optional(found.map(|(value, _)| value));
-    // `string` would join the two ways, and copy the value for that.
+    // `string` would merge these two branches, and copy the value to do so.
     match batch.plain_string(words.get(1)) {
         Some(found) => Ok(reply(found)),
         None => super::any_string(batch, words.get(1)).map(reply),
@@ -260,7 +260,7 @@ fn getex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     if is_renewed || (deadline != Deadline::Unsaid && until != current) {
         let mut stored = Value::String(value.clone());
         if stored.is_worth_pieces() {
-            // It may count as pieces already.
+            // The stored string may already count as pieces, so it is looked up in its stored form.
             stored = long_string(batch, words.get(1))?.0;
         }
         expire_at(batch, words.get(1), &stored, until);
@@ -295,7 +295,8 @@ fn getrange(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(Reply::Bulk(value.part(range)))
 }
 
-/// Offsets as Redis reads them: both ends count, negative ones from the end, beyond is cut.
+/// Converts offsets as Redis does. Both ends are inclusive, negative offsets count from the end,
+/// and offsets outside the string are clamped.
 pub fn range(length: usize, start: i64, end: i64) -> std::ops::Range<usize> {
     let length = length as i64;
     let absolute = |offset: i64| if offset < 0 { (length.saturating_add(offset)).max(0) } else { offset };
@@ -316,7 +317,7 @@ fn setrange(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     }
     let end = offset.saturating_add(part.len());
     if end > batch.bounds().value_bytes {
-        // Beyond Redis' own limit no setting helps.
+        // Beyond the limit of Redis itself, raising Moon's setting would not help.
         let setting = if end > 512 << 20 { "proto-max-bulk-len" } else { "max_value_bytes" };
         return Err(format!("ERR string exceeds maximum allowed size ({setting})").into());
     }
@@ -327,7 +328,8 @@ fn setrange(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 
 /// Overwrites a part of a string, if it stays within the limits. Returns its length.
 ///
-/// It takes the [present value](long_string) from the caller, whose clone would force a copy.
+/// The caller passes the [present value](long_string) by value, because a remaining clone would
+/// force a copy of the string.
 pub(crate) fn patch(
     batch: &mut WriteBatch<'_>,
     key: &[u8],
@@ -420,7 +422,7 @@ fn msetex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(flag(true))
 }
 
-/// All of them or none.
+/// Sets all keys of the pairs, or none of them.
 fn put_pairs(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result<()> {
     for index in (1..words.len()).step_by(2) {
         batch.check(words.get(index), words.get(index + 1).len())?;
@@ -441,7 +443,7 @@ fn decrby(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     add(batch, words, delta)
 }
 
-/// The text of a number, with its deadline. A string in pieces is too long for one.
+/// Returns the text of a counter, with its deadline. A string in pieces is too long to be a number.
 pub(crate) fn counter(batch: &WriteBatch<'_>, key: &[u8], no_number: ErrorReply) -> Result<(Bytes, u64)> {
     match batch.get(key) {
         None => Ok((Bytes::from_static(b"0"), 0)),

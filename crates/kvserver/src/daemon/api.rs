@@ -1,4 +1,4 @@
-//! `Api`: gives each call of the listeners to the part that answers it.
+//! `Api` passes each call of the listeners to the part of the node that answers it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -121,7 +121,7 @@ impl Execute for Api {
     }
 
     fn refusal_to_queue(&self) -> Option<&'static str> {
-        // With shards, the transaction may be for another one.
+        // With shards, the transaction may be for another shard, whose memory need not be full.
         let is_full = self.group.memory.is_full() && self.group.leads();
         (is_full && self.group.store.routes().is_none()).then_some(OUT_OF_MEMORY)
     }
@@ -356,7 +356,7 @@ impl Cluster for Api {
     }
 
     fn announce(&self, index: u64) {
-        // Without a leader there is no read under a lease.
+        // The error can be ignored: without a leader, no node serves a lease read.
         let _ = self.barrier.await_leader(index);
     }
 
@@ -399,7 +399,7 @@ impl Cluster for Api {
     ) -> Heard<ClientsResponse> {
         let Some(channel) = self.peers.pooled_channel(address) else { return Heard::Nothing };
         match KvClientsClient::new(self.peers.counted(channel)).ask(&ClientsRequest { words }, deadline) {
-            // It has the service, but not this question.
+            // The other node has the service, but its release does not know this request.
             Err(CallError::Remote(status)) if status.code() == Code::InvalidArgument => Heard::Older,
             result => Heard::of(result),
         }
@@ -427,12 +427,12 @@ impl Cluster for Api {
     }
 
     fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> ProgramAnswer {
-        // A report of subscribers must not queue in one job after a command that waits for it.
+        // A report of subscribers must not share a job with a command that waits for this report.
         let may_share = program.calls().iter().all(|call| call.words[0] != PRESENCE);
         let options = RequestOptions { may_share, ..RequestOptions::until(deadline) };
         match shard {
             None => self.shards.run_here(program, options),
-            // Until the node has the map, it would take any shard for its own.
+            // Until the node has the slot map, it cannot distinguish its own shard from the others.
             Some(_) if self.group.store.routes().is_none() => Err(Error::refused(Refusal::Starting)),
             Some(shard) => self.shards.run_in(shard, &[program], options).remove(0),
         }

@@ -70,7 +70,7 @@ impl KvService {
         address.map(|address| address.to_string()).unwrap_or_default()
     }
 
-    /// Whether another shard means this one by `identity`.
+    /// Whether the identity `meant`, which another shard has sent, names this shard.
     pub(super) fn is_shard(&self, meant: u64) -> bool {
         self.group.store.routes().is_some_and(|it| identity(it.own.cluster, it.own.shard) == meant)
     }
@@ -115,7 +115,8 @@ impl KvService {
         if options.origin.shard != 0 || self.group.store.routes().is_none() {
             return self.execute_for_node(batch, options);
         }
-        // The other node takes this shard for the whole cluster. It waits until it knows better.
+        // The caller does not know about shards yet. Its programs for more than one slot must wait
+        // until it does.
         let is_for_one = |program: &&Program| matches!(Route::of(program, true), Route::Any | Route::Slot(_));
         match batch.iter().take_while(is_for_one).count() {
             0 => vec![Err(Error::Migrating { slot: 0 })],
@@ -123,7 +124,8 @@ impl KvService {
         }
     }
 
-    /// Executes requests from the peer port, and counts them unless the node of their client has.
+    /// Executes requests from the peer port. Counts them in the metrics, unless the node of their
+    /// client has already done so.
     fn measured<T: Routed>(
         &self,
         batch: &[T],
@@ -137,7 +139,8 @@ impl KvService {
         let ClerkMetrics { duration, errors } = &*self.clerk_metrics;
         let answers = execute();
         duration.observe_many(time::now().saturating_duration_since(start), answers.len() as u64);
-        // After these two, a clerk goes to the owner, or deletes slot by slot.
+        // These errors are no failures: the Rust client then goes to the slot's owner, or deletes
+        // slot by slot.
         let is_proxied =
             |error: &Error| matches!(error, Error::Moved { .. } | Error::Migrating { .. } | Error::CrossSlot);
         let failures = answers.iter().filter_map(|it| it.as_ref().err()).filter(|error| !is_proxied(error));
@@ -148,7 +151,8 @@ impl KvService {
 
     /// Executes the first operations of another node, unless it means another shard.
     pub(super) fn execute_for_node<T: Routed>(&self, batch: &[T], options: RequestOptions) -> Vec<Answer<T>> {
-        // The caller looks for another incarnation. A suspended shard 0 still changes its map.
+        // If this shard is unavailable, the caller looks for another incarnation of it. A suspended
+        // shard 0 still accepts changes of its map.
         let is_available = |own: &Ownership| {
             own.is_active() || (own.is_suspended() && batch.iter().all(|it| it.route() == Route::Any))
         };

@@ -28,7 +28,7 @@ const BUSY_FIBERS: usize = 4;
 
 impl proto::KvProgram for KvService {
     fn dispatch(&self, _: &str) -> Dispatch {
-        // To wake another worker takes longer than to pass a job to the executor.
+        // Waking another worker takes longer than passing a job to the executor.
         if fiber_runtime::ready_fibers() < BUSY_FIBERS { Dispatch::Local } else { Dispatch::Fiber }
     }
 
@@ -55,7 +55,8 @@ impl proto::KvProgram for KvService {
         programs.iter().for_each(|program| gate::audit_program(cx, program));
         let origin = origin(cx);
         if origin.is_none() {
-            // A node that forwards a flush logs it with its own client.
+            // If a node forwards a flush, that node writes the audit line, because it knows the
+            // client.
             programs.iter().for_each(|program| gate::audit_flushes(cx, program.calls()));
         }
         let clock = &self.tick_clock;

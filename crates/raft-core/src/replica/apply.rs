@@ -36,19 +36,20 @@ use super::witness;
 
 /// A job of the apply fiber, in the order of the core's effects.
 pub(super) enum ApplyJob<O> {
-    /// Apply these.
+    /// The fiber applies these committed entries.
     Entries(Vec<Run>),
     /// These commands were appended by this node; their clients wait for the results.
     Expect(Vec<Expectation<O>>),
-    /// A client forwards commands: keep results for it.
+    /// A client forwards commands to the leader, so the fiber keeps the results for that client.
     KeepResults(Weak<Admission>),
-    /// The leader has committed the commands of such a client.
+    /// The leader has committed the commands that a client has forwarded.
     Claim(Claim<O>),
     /// These readers wait until `index` is applied.
     Read { index: Index, reply: Reply<Index> },
-    /// Replace the state by this snapshot.
+    /// The fiber replaces the state by this snapshot.
     Restore(SnapshotMeta),
-    /// Take a snapshot now; with `is_needed` even if nothing was applied since the last one.
+    /// The fiber takes a snapshot now. With `is_needed`, it does so even if nothing was applied
+    /// since the last snapshot.
     Snapshot { is_needed: bool },
     /// A snapshot is saved. The next one may have become due meanwhile.
     Saved,
@@ -91,10 +92,10 @@ pub(super) struct Apply<S: StateMachine, D: Disk> {
     /// See [`StateMachine::durable_index`]. Until `last` reaches it the state is ahead of the log,
     /// and the state machine neither applies nor freezes.
     pub(super) durable: Index,
-    /// Some commands may be traced.
+    /// Whether some commands may be traced.
     pub(super) has_traces: bool,
     pub(super) readers: Readers,
-    /// The last applied entry and the members there.
+    /// The last applied entry. `members` are the members as of that entry.
     pub(super) last: EntryId,
     pub(super) members: Membership,
     /// Entries since the last snapshot.
@@ -105,13 +106,13 @@ pub(super) struct Apply<S: StateMachine, D: Disk> {
     pub(super) sizes: Arc<Spin<Sizes>>,
     /// How long the last freeze took.
     pub(super) freeze_took: Duration,
-    /// Much was written since the snapshot began that is being written.
+    /// Whether the log has grown much since the snapshot in progress began.
     pub(super) is_late: Arc<AtomicBool>,
     /// Whether the last snapshot could not be written.
     pub(super) is_missing: Arc<AtomicBool>,
 }
 
-/// Collects the results of a run, and shows the watchdog that they come.
+/// `Outputs` collects the results of a run, and reports that progress to the watchdog.
 struct Outputs<'a, O> {
     list: &'a mut Vec<O>,
     /// The entry before the run.
@@ -357,7 +358,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         let wal_bytes = self.shared.wal_written() - self.wal_mark;
         let since = Since { entries: self.entries_since, command_bytes: self.bytes_since, wal_bytes };
         let sizes = self.sizes.lock(|sizes| *sizes);
-        // The log cannot be shortened before the snapshot is complete that is being written.
+        // The log cannot be shortened until the snapshot in progress is complete.
         let is_late = self.shared.is_saving.load(Ordering::SeqCst)
             && (sizes.is_late(&self.config, since) || self.shared.disk.is_urgent());
         self.is_late.store(is_late, Ordering::Relaxed);
@@ -391,7 +392,8 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                 let meta = meta.clone();
                 offload(move || snapshots::save_aside(store, meta, members, frozen, is_late))
             };
-            // Before the next snapshot may begin, which is due by this size.
+            // The size is recorded before the next snapshot may begin, because it decides when that
+            // snapshot is due.
             written.iter().for_each(|bytes| sizes.lock(|sizes| sizes.saved(*bytes)));
             let reason = written.as_ref().err().map(io::Error::to_string);
             shared.snapshot_failures.lock(|failures| {
@@ -407,7 +409,8 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                     // The owner may have ended; then the event is not needed.
                     let _ = events.send(ReplicaEvent::SnapshotSaved(meta));
                 }
-                // Not fatal: the log still has everything. The next snapshot may succeed.
+                // The error is not fatal, because the log still has all entries. The next snapshot
+                // may succeed.
                 Err(error) => tracing::warn!(%error, index = meta.last.index, "cannot save a snapshot"),
             }
         });

@@ -116,7 +116,7 @@ pub struct Replica<S: StateMachine> {
     pub(super) snapshots: Arc<dyn SnapshotFiles>,
     pub(super) files: Arc<dyn Files>,
     pub(super) transport: Arc<dyn Transport>,
-    /// Takes the spans of commands that are traced.
+    /// The receiver of the spans of traced commands.
     pub(super) spans: Option<Arc<dyn SpanSink>>,
     /// See [`Replica::with_forwarding`].
     pub(super) forwards: bool,
@@ -386,18 +386,18 @@ impl<S: StateMachine> Replica<S> {
         self.shared.remembers()
     }
 
-    /// The last entry of its log, which need not be durable or committed yet.
+    /// The last entry of this node's log, which need not be durable or committed yet.
     pub fn last_entry(&self) -> EntryId {
         self.shared.last_entry()
     }
 
-    /// The random number of its data directory.
+    /// The random number that identifies this node's data directory.
     pub fn incarnation(&self) -> u64 {
         self.incarnation
     }
 
-    /// The number of its cluster, see [`Membership::cluster`]. 0 until this node has applied a list
-    /// of members with a number.
+    /// The cluster ID, see [`Membership::cluster`]. It is 0 until this node has applied a list of
+    /// members with an ID.
     pub fn cluster(&self) -> u64 {
         match self.identity.members.cluster() {
             0 => self.shared.cluster(),
@@ -410,7 +410,7 @@ impl<S: StateMachine> Replica<S> {
         &self.identity
     }
 
-    /// This node.
+    /// The ID of this node.
     pub fn id(&self) -> NodeId {
         self.config.core.id
     }
@@ -434,7 +434,7 @@ impl<S: StateMachine> Replica<S> {
     /// Transfers the leadership to `to` and waits until it leads.
     ///
     /// # Errors
-    /// Why it does not lead, as far as that is known at `deadline`.
+    /// The reason why `to` does not lead, as far as it is known at `deadline`.
     pub fn transfer_to(&self, to: NodeId, deadline: Instant) -> Result<(), TransferError> {
         self.transfer(Successor::Node(to), deadline)
     }

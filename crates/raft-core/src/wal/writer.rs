@@ -24,14 +24,14 @@ use super::stats::WalStats;
 pub enum WalJob {
     /// [`Effect::Persist`](crate::core::Effect::Persist).
     Persist {
-        /// Reported when it is durable.
+        /// The ticket that is reported when the write is durable.
         ticket: Ticket,
         /// What to write.
         write: Write,
-        /// Whether the ticket needs a sync; if not, the hard state waits for the next one.
+        /// Whether the write needs an fsync. If not, its hard state is written with the next fsync.
         must_sync: bool,
     },
-    /// A snapshot is durable: mark it and remove what it covers.
+    /// Records a durable snapshot in the log, and removes the segments that the snapshot covers.
     Compact {
         /// The snapshot.
         meta: SnapshotMeta,
@@ -61,20 +61,20 @@ impl From<WalJob> for Job {
 pub enum WalEvent {
     /// This ticket and all before it are durable.
     Persisted {
-        /// The highest one.
+        /// The highest ticket that is durable.
         ticket: Ticket,
         /// Counters so far.
         stats: WalStats,
     },
-    /// The log names this snapshot now; older ones are not needed any more. Repeated when the log
-    /// has removed further files.
+    /// The log now names this snapshot, so older snapshots are not needed any more. The event is
+    /// repeated when the log has removed further files.
     Compacted {
         /// The snapshot's last entry.
         named: EntryId,
         /// Counters so far.
         stats: WalStats,
     },
-    /// No more writes will be durable. Reported once, and last.
+    /// The log has failed, and no more writes will be durable. This is the last event.
     Failed(WalError),
 }
 
@@ -126,7 +126,9 @@ struct Writer<'a, D: Disk, J> {
 impl<D: Disk, J: Into<Job>> Writer<'_, D, J> {
     fn work(&mut self, report: &mut impl FnMut(WalEvent)) -> Result<(), WalError> {
         let mut batch = Batch::default();
-        // A write that waits for room takes further jobs. One may be a vote, and the last for long.
+        // A write that waits for disk space moves further jobs into `queue`. They must be handled
+        // without waiting for a new job, because one may be a vote that no job follows for a long
+        // time.
         while !self.queue.is_empty() || self.gather(report) {
             self.queue.extend(self.gathered.drain(..).map(J::into));
             while let Some(job) = self.queue.pop_front() {
@@ -175,8 +177,8 @@ impl<D: Disk, J: Into<Job>> Writer<'_, D, J> {
         !matches!(result, Err(RecvTimeoutError::Closed))
     }
 
-    /// Makes a batch durable, as soon as there is room for it. Drops it when the replica stops: no
-    /// promise depends on it then.
+    /// Makes a batch durable as soon as the disk has room for it. Drops the batch if the replica
+    /// stops, because no promise depends on it then.
     fn write(&mut self, batch: &mut Batch, report: &mut impl FnMut(WalEvent)) -> Result<(), WalError> {
         let mut waits = false;
         loop {
@@ -212,8 +214,8 @@ impl<D: Disk, J: Into<Job>> Writer<'_, D, J> {
         }
     }
 
-    /// Snapshots of entries that are durable already need not wait for the batch, and make room for
-    /// it.
+    /// Compacts the log for queued snapshots whose entries are already durable. Such snapshots need
+    /// not wait for the batch, and they make room for it.
     fn compact_early(&mut self, report: &mut impl FnMut(WalEvent)) -> Result<(), WalError> {
         let of_own_log = |job: &Job| matches!(job, Job::Compact { meta } if self.wal.holds(meta.last));
         let Some(place) = self.queue.iter().position(of_own_log) else { return Ok(()) };
@@ -229,7 +231,7 @@ impl<D: Disk, J: Into<Job>> Writer<'_, D, J> {
             Err(error) if self.wal.has_failed() || matches!(error, WalError::Refused(_)) => {
                 return Err(error);
             }
-            // The next snapshot removes the same segments.
+            // The error is not fatal, because the next snapshot removes the same segments.
             Err(error) => {
                 tracing::warn!(%error, "cannot remove the log before a snapshot");
                 return Ok(());
@@ -277,7 +279,7 @@ impl Batch {
             self.writes.push(write);
         } else if let Some(hard_state) = write.hard_state {
             match self.writes.last_mut() {
-                // It can be written together with that one.
+                // The hard state can be written together with the batch's last write.
                 Some(last) => last.hard_state = Some(hard_state),
                 None => self.deferred = Some(hard_state),
             }

@@ -13,14 +13,14 @@ use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::{self, overflow};
 use crate::engine::waiter::Woken;
 
-/// Gives the worker back until the fiber is resumed.
+/// Suspends the calling fiber, and returns when the worker resumes it.
 ///
 /// `fiber` is the calling one; it and its worker stay valid, for a fiber does not change its worker
 /// and the worker outlives its fibers. Nothing else may be held across the call: no borrow of
 /// worker state, no `errno`.
 ///
-/// Inlined, and so are its callers: the processor predicts returns by the calls it has seen, and a
-/// switch spoils that for every frame between here and the caller that was resumed.
+/// This function and its callers are inlined. The CPU predicts returns from the calls that it has
+/// seen, and a switch spoils that prediction for every frame between here and the resumed caller.
 #[inline(always)]
 fn switch(fiber: &Header, reason: Suspend) {
     let yielder = fiber.yielder.get();
@@ -33,7 +33,7 @@ fn switch(fiber: &Header, reason: Suspend) {
     unsafe { (*yielder).suspend(reason) };
 }
 
-/// As [`switch`], for a fiber that may have something to leave behind meanwhile: spans.
+/// Switches as [`switch`] does, for a fiber that may have to leave its tracing spans meanwhile.
 fn switch_with_extras(fiber: &Header, reason: Suspend) {
     if let Some(extras) = fiber.extras.get() {
         extras.leave();
@@ -66,8 +66,8 @@ pub(super) fn suspend_for_ever(fiber: &Header) {
     switch_with_extras(fiber, Suspend::Park);
 }
 
-/// Whether `here`, in the caller's frame, is on the thread's alternate stack for signals. On the
-/// stack of another library a fiber may wait.
+/// Whether `here`, an address in the caller's frame, is on the thread's alternate signal stack. A
+/// fiber may still wait on a stack that belongs to another library.
 fn is_in_signal_handler(fiber: &Header, here: *const u8) -> bool {
     let (low, limit) = fiber.stack_guard.get();
     !(limit..low + stack::slot_size(fiber.class)).contains(&here.addr()) && overflow::is_on_alternate_stack()
@@ -147,8 +147,8 @@ fn wait_within_limit(
     }
 }
 
-/// The wait itself. `ATTENTIVE`: there is something that the fiber's
-/// [`Flags`](super::cancel::Flags) asks for. `CANCELLABLE`: a cancellation ends it.
+/// Performs the wait. `ATTENTIVE` says that the fiber's [`Flags`](super::cancel::Flags) need
+/// attention. `CANCELLABLE` says that a cancellation ends the wait.
 #[inline(always)]
 fn wait_unlimited<const ATTENTIVE: bool, const CANCELLABLE: bool>(
     worker: &Worker,
@@ -243,15 +243,15 @@ fn yield_in(
     queue: impl FnOnce(&Worker, &Header) -> bool,
     label: &'static str,
 ) {
-    // First of all: a subscriber that learns of a span that is left may wait, and in a queue the
-    // fiber must not wake up.
+    // The spans are left first. A subscriber that learns of this may wait, and a fiber that is
+    // already in a queue must not be woken.
     if let Some(extras) = fiber.extras.get() {
         extras.leave();
     }
     if queue(worker, fiber) {
         fiber.label.set(label);
         fiber.since.set(worker.last_look());
-        // No signal may put it into another queue.
+        // No signal may put the fiber into a second queue.
         fiber.mask.set(Signals::NONE);
         worker.note_yield();
         switch(fiber, Suspend::Park);
@@ -290,7 +290,8 @@ fn yield_by_priority(worker: &Worker, fiber: &Header) {
     }
 }
 
-/// Unwinds a fiber that is to end. False: it keeps its worker.
+/// Unwinds a fiber that must end. Returns false if the fiber must keep its worker instead of
+/// yielding.
 #[cold]
 fn may_yield(worker: &Worker, fiber: &Header) -> bool {
     if fiber.flags.is_held() {
@@ -337,9 +338,9 @@ impl Worker {
                 header.phase.set(Phase::Ready);
                 self.push_woken(fiber);
             }
-            // In `block_thread`.
+            // The fiber waits in `block_thread`, so it still counts as running.
             Phase::Running => header.timed_out.set(true),
-            // Woken by a signal before the timer fired, and not yet resumed.
+            // A signal has woken the fiber before the timer fired, and it has not been resumed yet.
             Phase::Ready | Phase::Unstarted | Phase::Done => {}
         }
     }
@@ -349,8 +350,9 @@ impl Worker {
 /// always has data must not keep others from being served.
 pub(crate) const OPERATION_BUDGET: u32 = 64;
 
-/// An operation that could have waited did not have to. One in [`OPERATION_BUDGET`] of those gives
-/// way, if it is `willing`. Does not unwind, so a hook may call it.
+/// Counts an operation that has completed without waiting. After every [`OPERATION_BUDGET`] such
+/// operations, the fiber yields if `willing` returns true. The function does not unwind, so a hook
+/// may call it.
 #[inline]
 pub(crate) fn operation_budget(willing: impl FnOnce() -> bool) {
     let due = Worker::with_current_fiber(|worker, _| worker.spend_operation());

@@ -33,15 +33,15 @@ pub(crate) enum Placement {
 pub(crate) struct SpawnOptions {
     pub(crate) name: Option<Cow<'static, str>>,
     pub(crate) stack_size: Option<usize>,
-    /// The group it joins; without one, its parent's.
+    /// The group that the fiber joins. With `None`, it joins the group of its parent.
     pub(crate) group: Option<Arc<GroupCore>>,
-    /// Notified of its start and end.
+    /// The trackers that are notified when the fiber starts and ends.
     pub(crate) trackers: Trackers,
     pub(crate) priority: Priority,
     /// Whether its libc calls are plain system calls, although those of its runtime's fibers are
     /// hooked.
     pub(crate) plain_calls: bool,
-    /// The fiber's way to the worker that the load chose.
+    /// The record that the fiber is heading for the worker that was chosen by load.
     pub(crate) arrival: Option<Arrival>,
 }
 
@@ -80,7 +80,7 @@ where
     handle
 }
 
-/// A new fiber without its closure.
+/// Allocates a new fiber, without its closure.
 ///
 /// Optimised builds compile this and [`place`] into each spawn, where most settings are known: that
 /// saves a tenth of the instructions. Others compile them once.
@@ -100,7 +100,7 @@ fn allocate(vtable: &'static VTable, spawner: &Spawner<'_>, options: &mut SpawnO
     content::allocate(vtable, id, options.name.take(), class, group)
 }
 
-/// Gives a new fiber what its settings say and puts it where it may start.
+/// Applies the options to a new fiber, and queues it where it may start.
 #[cfg_attr(not(debug_assertions), inline(always))]
 fn place(
     header: NonNull<Header>,
@@ -143,8 +143,8 @@ fn introduce(fiber: &Fiber, trackers: Trackers) {
     fiber.header().extras().set_trackers(trackers);
 }
 
-/// Notes a new fiber's hint of priority; returns where it may start. An urgent one is not to lie in
-/// a deque of fibers that any worker may take some time.
+/// Records the priority of a new fiber, and returns where the fiber may start. An urgent fiber must
+/// not wait in the deque from which any worker may steal at some later time.
 #[cold]
 fn hint(fiber: &Fiber, priority: Priority, spawner: &Spawner<'_>, placement: Placement) -> Placement {
     fiber.header().extras().priority.set(priority);

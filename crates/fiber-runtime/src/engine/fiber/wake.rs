@@ -1,4 +1,4 @@
-//! The word through which other threads wake a fiber.
+//! `WakeWord` is the atomic word through which other threads wake a fiber.
 //!
 //! A fiber belongs to one worker from its first instruction to its last. Whether it is running,
 //! ready or parked is therefore a plain value that only this worker reads and writes: a wake by a
@@ -67,7 +67,7 @@ impl Signals {
 
 const STARTED: u8 = 1;
 
-/// See the module's documentation.
+/// The atomic word with the signals that other threads have posted to a fiber.
 ///
 /// # Invariants
 /// While `STARTED` is set, the fiber is in an inbox, or about to be put into one by the thread that
@@ -78,11 +78,12 @@ pub(crate) struct WakeWord(AtomicU8);
 #[must_use]
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Post {
-    /// Put the fiber into its worker's inbox.
+    /// The thread must put the fiber into its worker's inbox.
     Deliver,
-    /// Nothing: it is on its way there already, and the worker will see this signal too.
+    /// The thread does nothing. The fiber is already heading for the inbox, and the worker will see
+    /// this signal, too.
     Merged,
-    /// Nothing: the fiber has not started and finds the signal when it does.
+    /// The thread does nothing. The fiber has not started, and finds the signal when it starts.
     Early,
 }
 
@@ -107,8 +108,8 @@ impl WakeWord {
         }
     }
 
-    /// The fiber is about to run for the first time, on the calling worker; returns what was posted
-    /// until now.
+    /// Marks the fiber as started on the calling worker. Returns the signals that were posted
+    /// before.
     #[inline]
     pub(crate) fn start(&self) -> Signals {
         // AcqRel: see `post`.
@@ -117,8 +118,8 @@ impl WakeWord {
         Signals(before & Signals::ALL)
     }
 
-    /// The worker took the fiber out of its inbox; returns what was posted and makes room for the
-    /// next post.
+    /// Returns and clears the posted signals, after the worker has taken the fiber out of its
+    /// inbox.
     #[inline]
     pub(crate) fn collect(&self) -> Signals {
         // Acquire pairs with the Release in `post`.

@@ -31,8 +31,8 @@ const EVENTS: usize = 512;
 /// With more events than this, their waiters have probably left the cache.
 const FEW_EVENTS: usize = 4;
 
-/// Tokens of the worker's own descriptors; those of sources have a generation, hence a bit, above
-/// the number.
+/// The tokens of the worker's own descriptors. They cannot collide with the tokens of sources,
+/// which have a generation in the bits above the descriptor's number.
 const WAKE: Token = Token(1);
 const TIMER: Token = Token(2);
 
@@ -56,7 +56,7 @@ pub(crate) enum Outcome {
     Closed,
 }
 
-/// See the module's documentation.
+/// A worker's epoll instance, with the fibers that wait for each descriptor.
 pub(crate) struct Poller {
     poll: RefCell<Poll>,
     events: RefCell<Events>,
@@ -89,8 +89,8 @@ impl Poller {
         })
     }
 
-    /// Loads the readers that `events` will wake into the cache. This short loop waits for many of
-    /// them at once, and `dispatch` for one after the other.
+    /// Prefetches the readers that `events` will wake. The cache misses overlap in this short loop,
+    /// whereas `dispatch` would wait for one after the other.
     fn prefetch_readers(&self, events: &Events) {
         let mut sources = self.sources.borrow_mut();
         let reader = |event: &Event| sources.get(event.token().0 as RawFd)?.read.waiters.first();
@@ -123,9 +123,9 @@ impl Poller {
         }
     }
 
-    /// Sees to it that a blocking poll ends by `deadline`. A timer armed for earlier is left alone:
-    /// it ends one poll for nothing, which is cheaper than a system call whenever the earliest
-    /// deadline moves.
+    /// Arms the timerfd, so that a blocking poll ends by `deadline`. A timer that is armed for an
+    /// earlier time stays as it is. It ends one poll needlessly, which is cheaper than a system
+    /// call whenever the earliest deadline moves.
     fn arm(&self, now: u64, deadline: Option<u64>) -> io::Result<()> {
         let Some(deadline) = deadline else { return Ok(()) };
         if self.armed.get() > now && self.armed.get() <= deadline {
@@ -151,8 +151,8 @@ impl Worker {
         }
         let timeout = (!block).then_some(Duration::ZERO);
         let mut events = poller.events.borrow_mut();
-        // mio's poll arrives in the hook of epoll_wait. Where a fiber blocks its thread it is not
-        // the fiber's to wait in.
+        // mio calls `epoll_wait`, which is hooked. The hooks are disabled here, because the worker
+        // itself must wait, even while a fiber blocks the thread.
         match disabled(|| poller.poll.borrow_mut().poll(&mut events, timeout)) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return 0,
@@ -181,7 +181,7 @@ impl Worker {
         let generation = (token.0 >> 32) as u32;
         let mut sources = poller.sources.borrow_mut();
         let Some(source) = sources.get(fd) else { return };
-        // An event of the number's previous file.
+        // The event belongs to a closed file that had the same descriptor number.
         if source.generation != generation {
             return;
         }
@@ -243,8 +243,8 @@ impl Worker {
         }
     }
 
-    /// As [`Worker::wait_for_descriptor`], until one of several may be ready. Those that epoll
-    /// cannot watch are left out: they do not become ready.
+    /// Waits as [`Worker::wait_for_descriptor`] does, until one of several descriptors may be
+    /// ready. Descriptors that epoll cannot watch are left out, and never become ready.
     pub(super) fn wait_for_any(
         &self,
         fiber: &Header,
@@ -282,8 +282,8 @@ impl Worker {
         if has(Outcome::Ready) { Ok(()) } else { result }
     }
 
-    /// Makes `fiber` wait for an edge; `None` if one has come before, so that the caller looks
-    /// again.
+    /// Makes `fiber` wait for an edge. Returns `None` if an edge has already come, and the caller
+    /// must then try its operation again.
     ///
     /// # Safety
     /// The fiber is of this worker. It does not end while the outcome is [`Outcome::Waiting`],
@@ -342,8 +342,8 @@ impl Worker {
         let entry = table::entry(fd)?;
         let source = sources.get_or_add(fd);
         if source.generation != entry.generation() {
-            // The file this worker knew is closed; a message about it may be on its way, and will
-            // find nothing to do.
+            // The file that this worker knew is closed. A message about the close may still arrive,
+            // and will find nothing to do.
             self.forget_source(source);
             source.generation = entry.register(self.port().mask_bit());
         }
@@ -385,8 +385,8 @@ impl Worker {
         (source.generation == generation).then(|| source.direction(interest).blocking_mode)
     }
 
-    /// Remembers it until the descriptor is closed, if that has not happened since it was of
-    /// `generation`.
+    /// Remembers the blocking mode of a descriptor until it is closed. Does nothing if the
+    /// descriptor has been closed since `generation`.
     pub(super) fn set_blocking_mode(
         &self,
         (fd, generation): (RawFd, u32),
@@ -400,28 +400,29 @@ impl Worker {
         }
     }
 
-    /// `fd` is being closed: see [`super::closing`]. On the closing worker this comes before the
-    /// close, elsewhere after.
+    /// Handles the close of `fd`: see [`super::closing`]. The closing worker calls this before the
+    /// close, and other workers call it afterwards.
     pub(crate) fn close_descriptor(&self, fd: RawFd) {
         let Some(poller) = self.poller() else { return };
         let mut sources = poller.sources.borrow_mut();
         let Some(source) = sources.get(fd) else { return };
-        // Registered anew already: the message is about a file that is forgotten.
+        // The descriptor is already registered again, so the message is about a file that this
+        // worker has forgotten.
         if table::entry(fd).is_some_and(|entry| entry.generation() == source.generation) {
             return;
         }
         if source.read.registered || source.write.registered {
-            // A duplicate of the descriptor would keep the registration alive. After the close this
-            // finds nothing, or a new file that this worker has not registered: an error either
-            // way, and rightly ignored.
+            // A duplicate of the descriptor would keep the registration alive. After the close,
+            // this call finds no file, or a new one that this worker has not registered. Both cases
+            // give an error, which can be ignored.
             let _ = poller.poll.borrow().registry().deregister(&mut SourceFd(&fd));
         }
         self.forget_source(source);
     }
 }
 
-/// A fiber's places in the lists of several descriptors. Those in which it has not been woken are
-/// given up with it.
+/// A fiber's entries in the waiter lists of several descriptors. Dropping this value removes the
+/// entries that have not woken the fiber.
 struct Registered<'a> {
     poller: &'a Poller,
     waiters: Vec<IoWaiter>,
@@ -451,7 +452,7 @@ fn end_of_wait(fiber: &Header, woken: Woken) -> io::Result<()> {
         Woken::Signal => Ok(()),
         Woken::TimedOut => Err(io::Error::from(io::ErrorKind::TimedOut)),
         Woken::Cancelled if fiber.must_end() => Err(cancelled()),
-        // The deadline of a scope around the call.
+        // The deadline of a scope around the call has passed.
         Woken::Cancelled => Err(io::Error::from(io::ErrorKind::TimedOut)),
     }
 }
@@ -459,7 +460,8 @@ fn end_of_wait(fiber: &Header, woken: Woken) -> io::Result<()> {
 /// Registers the directions that are wanted, edge-triggered.
 #[cold]
 fn register(poll: &Poll, source: &Source, fd: RawFd) -> io::Result<()> {
-    // Urgent data is asked for because a receive stops at it: see `socket_buffer`.
+    // The registration includes urgent data, because a receive stops at such data: see
+    // `socket_buffer`.
     let read = mio::Interest::READABLE | mio::Interest::PRIORITY;
     let interest = match (source.read.registered, source.write.registered) {
         (true, true) => read | mio::Interest::WRITABLE,
@@ -469,8 +471,8 @@ fn register(poll: &Poll, source: &Source, fd: RawFd) -> io::Result<()> {
     let token = Token((source.generation as usize) << 32 | fd as usize);
     let registry = poll.registry();
     match registry.register(&mut SourceFd(&fd), token, interest) {
-        // Known to this epoll: the other direction, or a registration that outlived a close by a
-        // duplicate.
+        // This epoll instance already has the descriptor: for the other direction, or because a
+        // duplicate has kept a registration alive after a close.
         Err(error) if error.raw_os_error() == Some(libc::EEXIST) => {
             registry.reregister(&mut SourceFd(&fd), token, interest)
         }

@@ -6,12 +6,12 @@ use super::worker::Worker;
 use crate::engine::fiber::header::{Header, Phase};
 use crate::primitive::deque::Steal;
 
-/// How often a thief goes round before it gives up.
+/// The number of passes over the other workers after which a worker stops trying to steal.
 const STEAL_ROUNDS: usize = 2;
 
 impl Worker {
-    /// Finds work or sleeps until there may be some. `until` is looked at again before
-    /// sleeping.
+    /// Finds work, or sleeps until there may be some. The worker checks `until` again before it
+    /// sleeps.
     pub(super) fn idle(&self, until: &dyn Fn(&Worker) -> bool) {
         if let Some(sim) = self.sim() {
             if self.shared().is_cancelling() {
@@ -39,8 +39,8 @@ impl Worker {
         self.sleep(until);
     }
 
-    /// Steals un-started fibers. The caller is counted as a searcher; it no longer is when this
-    /// returns. True: found.
+    /// Steals unstarted fibers, and returns whether it has found any. The worker counts as a
+    /// searcher when it calls this, and no longer when the call returns.
     pub(super) fn search(&self) -> bool {
         self.port().set_state(State::Searching);
         let found = self.steal();
@@ -106,15 +106,15 @@ impl Worker {
         self.fire_timers(now);
         self.read_inbox();
         if how == State::NotifiedToSearch {
-            // Counted as a searcher by the waker.
+            // The waker has already counted this worker as a searcher.
             self.search();
         } else if work && !self.alone && self.ready_is_empty() && shared.begin_search() {
             self.search();
         }
     }
 
-    /// Blocks the thread, fiber and all, until a signal of the fiber's mask is delivered or its
-    /// timer fires. Events, timers and mail are served meanwhile, but no other fiber runs.
+    /// Blocks the whole thread until a signal of the fiber's mask is delivered or the fiber's timer
+    /// fires. The worker handles events, timers and its inbox meanwhile, but runs no other fiber.
     pub(crate) fn block_thread(&self, fiber: &Header) {
         debug_assert_eq!(fiber.phase.get(), Phase::Running);
         if let Some(sim) = self.sim() {
@@ -137,7 +137,7 @@ impl Worker {
                 let deadline = Some(self.next_timer.get()).filter(|&deadline| deadline != u64::MAX);
                 self.poll(true, now, deadline);
             }
-            // A searcher woken here cannot search: another worker must.
+            // A blocked worker cannot search for work, so it passes that task to another worker.
             if self.port().unpark() == State::NotifiedToSearch && self.shared().end_search() {
                 self.shared().wake_searcher();
             }

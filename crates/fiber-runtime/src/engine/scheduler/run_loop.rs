@@ -1,10 +1,11 @@
-//! The worker's loop: take a fiber, resume it, put it where it belongs.
+//! The worker's loop takes a ready fiber, resumes it, and then queues, parks or ends it.
 //!
-//! After a number of resumes (at most [`MAX_INTERVAL`], fewer when resumes are long, so that it
-//! happens about every [`LOOK_NANOS`]) the worker looks at the clock, fires timers, empties its
-//! inbox, and, when [`PollPace`](super::poll_pace::PollPace) says so, asks the kernel for events: a
-//! worker that is never idle still learns of sockets and deadlines. What it finds joins the end of
-//! the ready queue, so it may run that queue first: see [`next_interval`].
+//! After a *budget* of resumes, the worker takes a *look*: it reads the clock, fires timers and
+//! empties its inbox. When [`PollPace`](super::poll_pace::PollPace) says so, it also asks the
+//! kernel for events. So a worker that is never idle still learns of sockets and deadlines. A
+//! budget has at most [`MAX_INTERVAL`] resumes, and fewer when resumes are long, so that a look
+//! comes about every [`LOOK_NANOS`]. The fibers that a look wakes join the end of the ready queue,
+//! so the worker may run that queue first: see [`next_interval`].
 //!
 //! The number of resumes follows from earlier ones, so it is too high when long runs begin. A yield
 //! therefore ends the budget when a look is overdue: see [`Worker::note_yield`].
@@ -21,7 +22,7 @@ use crate::engine::fiber::header::{FiberCoroutine, Header, Phase, Suspend};
 use crate::engine::fiber::{Completed, content};
 use crate::engine::stack::shortage::Reporter;
 
-/// Resumes between two looks around, at most.
+/// The most resumes between two looks at timers, the inbox and sockets.
 pub(super) const MAX_INTERVAL: u32 = 61;
 /// How long resumes between two looks should take together, at most.
 const LOOK_NANOS: u64 = 100_000;
@@ -32,10 +33,11 @@ const QUEUED_LOOK_NANOS: u64 = 4_000_000;
 const FETCH_GROUP: usize = 4;
 
 impl Worker {
-    /// Runs fibers until `until` holds. It is asked between resumes, and before and after sleeping;
-    /// code that makes it true must notify the worker's port.
+    /// Runs fibers until `until` returns true. The worker calls `until` between resumes, and before
+    /// and after it sleeps. Code that makes it true must notify the worker's port.
     pub(crate) fn run_until(&self, until: &dyn Fn(&Worker) -> bool) {
-        // Three loops, so that what differs is not asked on every switch.
+        // The loop is compiled three times, so that no switch has to test for a simulation or for
+        // other workers.
         match (self.sim(), self.alone) {
             (Some(sim), _) => self.run_loop(until, || sim.choose(self), |fiber| sim.trace(fiber)),
             (None, true) => self.run_loop(until, || self.next_alone(), |_| {}),
@@ -148,7 +150,7 @@ impl Worker {
     fn prefetch(&self) {
         let started = &self.queues.started;
         if started.len() >= 2 * FETCH_GROUP {
-            // A switch among few fibers is so short that one more jump shows.
+            // A switch among few fibers is so short that one more jump is measurable.
             std::hint::cold_path();
             if started.taken().is_multiple_of(FETCH_GROUP) {
                 self.prefetch_groups();
@@ -172,8 +174,8 @@ impl Worker {
         }
     }
 
-    /// Binds an un-started fiber to this worker and gives it a stack. False: there is none, and the
-    /// fiber has ended; or its turn is later.
+    /// Binds an unstarted fiber to this worker, and gives it a stack. Returns false if the fiber
+    /// must not be resumed now: it has got no stack and has ended, or its turn comes later.
     #[cold]
     #[inline(never)]
     fn start(&self, fiber: NonNull<Header>) -> bool {
@@ -236,8 +238,9 @@ impl Worker {
         self.forget(fiber);
     }
 
-    /// The fiber's result is stored: drops its locals, wakes its waiter, or drops it if there will
-    /// be none. Runs on the fiber's own stack, so that destructors may do what fibers do.
+    /// Finishes a fiber whose result is stored. It drops the fiber's locals, and wakes the joiner,
+    /// or drops the result if there will be no joiner. It runs on the fiber's own stack, so that
+    /// destructors may wait as any fiber does.
     fn complete(&self, fiber: NonNull<Header>) {
         // SAFETY: as in `resume`.
         let header = unsafe { fiber.as_ref() };
@@ -265,7 +268,7 @@ impl Worker {
         }
     }
 
-    /// The fiber has returned: recycles its stack and gives up the runtime's reference.
+    /// Recycles the stack of a fiber that has returned, and releases the runtime's reference.
     fn end(&self, fiber: NonNull<Header>) {
         // SAFETY: as in `resume`.
         let header = unsafe { fiber.as_ref() };
@@ -315,7 +318,8 @@ impl Worker {
         if self.shared().is_cancelling() {
             self.cancel_once();
         }
-        // A simulation has no cost to save, and high priority does not wait for the queue.
+        // Batching saves nothing in a simulation, and a fiber of high priority must not wait for
+        // the queue.
         let is_in_order = self.sim().is_none() && !self.has_had_high_priority();
         let queued = if is_in_order { self.queues.started.len() } else { 0 };
         self.yield_clock.note_runs(self.interval.get(), spent);
@@ -365,9 +369,9 @@ impl Worker {
         });
     }
 
-    /// Takes the fibers that were placed here from outside to where this worker and thieves find
-    /// them. One that is alone in its runtime has no thieves, and a simulation chooses among the
-    /// ready.
+    /// Moves the fibers that other threads have injected into the queues of this worker, where
+    /// other workers can steal them. They stay unstealable if the worker is alone in its runtime,
+    /// and in a simulation, which chooses among the ready fibers.
     fn take_injected(&self) {
         let injector = self.shared().injector(self.index());
         while !injector.is_empty() {
@@ -376,7 +380,8 @@ impl Worker {
             } else {
                 injector.steal_batch(&self.queues.stealable).success()
             };
-            // Empty by now, or a thief is at it: whatever is left is seen next time.
+            // The injector is empty, or another worker is stealing from it. The next call takes
+            // what is left.
             if taken.is_none() {
                 return;
             }
@@ -387,7 +392,7 @@ impl Worker {
         // SAFETY: the inbox hands over a reference.
         let header = unsafe { fiber.as_ref() };
         if header.phase.get() == Phase::Unstarted {
-            // A new fiber for this worker in particular; the reference is the runtime's.
+            // The fiber is new and was spawned for this worker. The reference is the runtime's.
             self.push_unstarted(fiber);
         } else {
             let signals = header.wake.collect();

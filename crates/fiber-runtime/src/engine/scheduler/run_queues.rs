@@ -38,7 +38,7 @@ const START_SHARE: u32 = 8;
 /// `OVERDUE_RESUMES` resumes. The short budgets that follow a single long run have fewer.
 const OVERDUE_RESUMES: u32 = 2 * START_SHARE;
 
-/// See the module's documentation. Each queue owns the runtime's reference to its fibers.
+/// The ready queues of a worker. Each queue owns the runtime's reference to its fibers.
 pub(super) struct RunQueues {
     pub(super) started: FiberRing,
     pub(super) unstarted: UnstartedQueue,
@@ -83,7 +83,8 @@ impl Worker {
         let next = if self.queues.unstarted.is_empty() {
             self.queues.started.pop()
         } else {
-            // Turn 0 is that of `stealable`, which may never run out.
+            // Turn 0 belongs to `stealable`, which may never become empty, so `unstarted` gets the
+            // last turn.
             self.next_or_unstarted(START_SHARE - 1)
         };
         next.or_else(|| self.queues.stealable.pop().map(|fiber| fiber.0))

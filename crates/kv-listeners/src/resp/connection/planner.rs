@@ -1,4 +1,4 @@
-//! From one request to its step in the [plan](super::plan).
+//! The planner turns one request into a step of the [plan](super::plan).
 //!
 //! The connection checks the request, and answers it if it can. Otherwise the request becomes a
 //! program for the node. [`execute`](super::execute) decides when the programs run.
@@ -40,17 +40,18 @@ impl Row {
     }
 }
 
-/// What has to be done before the next request is planned.
+/// What the connection must do before it plans the next request.
 pub(super) enum Next {
-    /// Nothing.
+    /// The connection can plan the next request at once.
     Request,
-    /// What is planned is executed, then the revisions of the keys that `WATCH` names are fetched.
+    /// The connection executes the plan, and then fetches the revisions of the keys that `WATCH`
+    /// names.
     Watch(&'static Spec),
-    /// What is planned is executed: later requests depend on the reply.
+    /// The connection executes the plan, because later requests depend on the reply.
     Reply,
-    /// What is planned is executed and sent: the replies so far are large.
+    /// The connection executes the plan and sends the replies, because they are large already.
     Send,
-    /// What is planned is executed, then this request.
+    /// The connection executes the plan, and then this blocking command.
     Block(&'static Spec, Duration),
     Changes(&'static Spec),
     Subscribe(&'static Spec, Topic),
@@ -59,7 +60,7 @@ pub(super) enum Next {
 }
 
 impl ClientConnection<'_> {
-    /// Turns one request into a step: a reply of its own, or something for the node.
+    /// Turns one request into a step, which is either a local reply or a program for the node.
     pub(super) fn plan(&mut self, batch: &Batch, request: usize, planned: &mut Planned) -> Next {
         self.last_row = None;
         let words = batch.request(request);
@@ -85,16 +86,16 @@ impl ClientConnection<'_> {
         // `CLIENT CACHING` holds for the next command or transaction.
         self.session.has_opted &=
             self.session.is_in_transaction() || matches!(spec.run, Run::Local(Local::Client(_)));
-        // `Next::Reply` is a transaction, which is shown with its reply.
+        // `Next::Reply` stands for a transaction, which `MONITOR` shows only when it has its reply.
         if self.server.monitors.are_there() && !matches!(next, Next::Reply) {
             self.show(Line::new(self.session.database, &self.connection.peer, &words));
         }
         next
     }
 
-    /// Plans the requests from `first` on, as long as they repeat the last command. That has left
-    /// the session as it was, so only their words and the node need a check. Returns the index of
-    /// the next request.
+    /// Plans the requests from `first` on, as long as they repeat the last command. That command
+    /// has not changed the session, so only their words and the node need a check. Returns the
+    /// index of the next request.
     #[inline(never)]
     pub(super) fn plan_series(&mut self, batch: &Batch, first: usize, planned: &mut Planned) -> usize {
         let Some(row @ Row { spec, .. }) = self.last_row else { return first };
@@ -124,7 +125,7 @@ impl ClientConnection<'_> {
         }
         match planned.steps.last_mut() {
             _ if end == first => return first,
-            // It has the last request.
+            // The last step has the previous request, so the series extends that step.
             Some(Step::Node(series)) => series.requests.end = end,
             _ => {
                 let version = self.session.version;
@@ -140,7 +141,7 @@ impl ClientConnection<'_> {
         end
     }
 
-    /// Returns a permitted request as the node gets it.
+    /// Returns a permitted request in the form in which the node gets it.
     #[inline(always)]
     fn checked(&self, batch: &Batch, request: usize, Row { spec, flags, has_one_key, .. }: Row) -> Checked {
         let database = self.session.database;
@@ -177,7 +178,7 @@ impl ClientConnection<'_> {
         planned.programs.extend(limited);
     }
 
-    /// Answers a request that is not executed.
+    /// Answers a request with an error, without executing it.
     #[cold]
     fn refuse(&mut self, words: Arguments<'_>, mut error: String, planned: &mut Planned) {
         redis::find(&words)
@@ -195,12 +196,12 @@ impl ClientConnection<'_> {
         planned.reply(&mut self.output, |out| out.error(&error));
         self.session.fail_transaction();
         if is_exec && self.server.monitors.are_there() {
-            // It ends the transaction that MULTI has begun.
+            // A refused `EXEC` still ends the transaction, so `MONITOR` shows it.
             self.show(Line::new(self.session.database, &self.connection.peer, &words));
         }
     }
 
-    /// Keeps a request for `EXEC`.
+    /// Queues a request of a transaction until `EXEC`.
     #[inline(never)]
     fn queue(&mut self, spec: &'static Spec, words: Arguments<'_>, planned: &mut Planned) {
         let limit = self.server.config.limits.request_bytes;
@@ -277,8 +278,9 @@ impl ClientConnection<'_> {
                         let is_watched = !program.watched().is_empty();
                         self.note_cross_slot(&program);
                         planned.programs.push(program);
-                        // If it is not executed, the connection returns to the database before. A
-                        // monitoring client is shown its own commands behind the reply.
+                        // If the transaction is not executed, the connection returns to its
+                        // previous database. A client that runs `MONITOR` sees its own commands
+                        // after the reply. Later requests depend on the reply in both cases.
                         let changes_more = self.session.database != database || self.session.is_monitor;
                         let needs_reply = is_watched || changes_more || self.session.scheduled_save.is_some();
                         if !needs_reply {
@@ -304,8 +306,8 @@ impl ClientConnection<'_> {
         }
     }
 
-    /// Shows a command to the monitoring clients. If this is one of them, its own reply comes
-    /// first.
+    /// Shows a command to the clients that run `MONITOR`. If this client is one of them, it gets
+    /// the command's reply first.
     pub(super) fn show(&mut self, line: Option<Line>) {
         let Some(line) = line else { return };
         if self.is_monitoring && self.replies == Replies::Sent {

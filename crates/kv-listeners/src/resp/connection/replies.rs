@@ -1,4 +1,5 @@
-//! From the answers of the node to the replies of a [plan](super::plan), and their statistics.
+//! Turns the answers of the node into the replies of a [plan](super::plan), and counts them in the
+//! statistics.
 
 use std::time::Instant;
 
@@ -22,9 +23,11 @@ impl ClientConnection<'_> {
     #[inline(never)]
     pub(super) fn note_slow(&self, batch: &Batch, planned: &Planned, wait: [Instant; 2], took: Sample) {
         let Some(Step::Node(first)) = planned.steps.get(planned.encoded) else { return };
-        // Redis does not call these fast, because it may free a large value in them.
+        // Redis does not flag `SET`, `SETEX` and `PSETEX` as fast, because they may free a large
+        // value. Here they count as fast.
         let is_fast = first.spec.has(FAST) || matches!(first.spec.name, "set" | "setex" | "psetex");
-        // Many fast commands that have only waited would push the cause out of the log.
+        // Many fast commands that have only waited would push the cause of their wait out of the
+        // slow log.
         if is_fast && self.server.statistics.repeats_wait(wait, took.nanos) {
             return;
         }
@@ -79,7 +82,7 @@ impl ClientConnection<'_> {
         }
     }
 
-    /// Counts the errors among replies that nobody takes, and frees them.
+    /// Counts the errors among the replies that will not be sent, and frees those replies.
     #[cold]
     fn drop_replies(&mut self) {
         self.settle_errors();

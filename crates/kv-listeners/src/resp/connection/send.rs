@@ -1,4 +1,4 @@
-//! Replies on their way to the client.
+//! Sends the replies of a connection to its client.
 
 use std::io::{self, IoSlice, Write};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ impl ClientConnection<'_> {
         self.send_inlined()
     }
 
-    /// [`ClientConnection::send`] for the one call that each batch makes.
+    /// Does what [`ClientConnection::send`] does, inlined for the one call that each batch makes.
     #[inline(always)]
     pub(super) fn send_inlined(&mut self) -> Result<(), Disconnected> {
         if self.output.error_count() > 0 {
@@ -51,10 +51,10 @@ impl ClientConnection<'_> {
         }
     }
 
-    /// Takes care of what a send has left in the output or in the TLS session.
+    /// Begins a backlog for the bytes that a send has left in the output or in the TLS session.
     #[cold]
     fn begin_backlog(&mut self, sent: io::Result<()>) -> Result<(), Disconnected> {
-        // Only who has given the password may leave replies here.
+        // Only a client that has logged in may have a backlog of replies.
         if self.is_stranger() || sent.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock) {
             return sent.map_err(|_| Disconnected);
         }
@@ -83,13 +83,15 @@ impl ClientConnection<'_> {
         self.server.statistics.errors.note(errors);
     }
 
-    /// Sends or drops the replies so far, and begins to do with the next what the client wants.
+    /// Sends or drops the replies so far, and then switches to the reply mode that the client has
+    /// chosen.
     pub(super) fn change_replies(&mut self, words: Arguments<'_>) -> Result<(), Disconnected> {
         self.send()?;
         let were_dropped = self.replies != Replies::Sent;
         if were_dropped && self.session.replies == Replies::Sent {
-            // The request that ended the silence was answered during it. RESET is the one that SKIP
-            // was about.
+            // The reply to the request that turned replies on was dropped, so it is written again.
+            // The exception is a `RESET` directly after `CLIENT REPLY SKIP`, whose reply stays
+            // skipped.
             let is_reset = words.get(0).eq_ignore_ascii_case(b"reset");
             if !(is_reset && self.replies == Replies::DroppedOnce) {
                 self.output.simple(if is_reset { "RESET" } else { "OK" });
@@ -100,7 +102,7 @@ impl ClientConnection<'_> {
         Ok(())
     }
 
-    /// Begins or ends to show the commands of others to the client.
+    /// Begins or ends `MONITOR` for this client.
     pub(super) fn change_monitoring(&mut self) -> Result<(), Disconnected> {
         self.is_monitoring = self.session.is_monitor;
         if self.is_monitoring {
@@ -129,7 +131,7 @@ impl ClientConnection<'_> {
         Ok(Arc::clone(&push_handle.push_queue))
     }
 
-    /// Makes messages and invalidations wait for the replies that are being made, or ends that.
+    /// Sets whether messages and invalidations wait for the replies that are being made.
     #[inline(always)]
     pub(super) fn hold_pushes(&self, holds: bool) {
         if let Some(push_handle) = &self.push_handle {
@@ -148,7 +150,7 @@ impl ClientConnection<'_> {
         Ok(())
     }
 
-    /// Waits until the client has few enough replies to take.
+    /// Waits until the client has read enough of its replies to get more.
     #[inline(always)]
     pub(super) fn wait_for_turn(&mut self) -> Result<(), Disconnected> {
         if self.memory.account.is_evicted() {
@@ -160,7 +162,8 @@ impl ClientConnection<'_> {
         turn.or_else(|end| self.give_up(end))
     }
 
-    /// Ends a connection whose backlog cannot go on. The replies so far are sent, then the reason.
+    /// Ends a connection whose backlog cannot continue. The client gets the replies so far, and
+    /// then the reason.
     pub(super) fn give_up(&mut self, end: End) -> Result<(), Disconnected> {
         if let End::TooMuch(message) = end {
             tracing::warn!(
@@ -199,7 +202,7 @@ impl ClientConnection<'_> {
     }
 }
 
-/// A socket that takes what it has room for and never waits.
+/// A wrapper of a socket whose writes take what fits, and never wait.
 struct AtOnce<'a>(&'a Stream);
 
 impl Write for AtOnce<'_> {

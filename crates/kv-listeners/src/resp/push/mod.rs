@@ -1,5 +1,6 @@
-//! What a client gets without having just asked for it. It comes from this node's own log, and
-//! through the `relay` from the logs of other shards.
+//! Delivers what a client gets later or unasked: replies to blocking commands, messages and
+//! invalidations. They come from this node's own log, and through the `relay` from the logs of
+//! other shards.
 //!
 //! ```text
 //!   delivery ──► blocked clients

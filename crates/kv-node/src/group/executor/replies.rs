@@ -1,5 +1,6 @@
-//! `Replies`: the executed batches whose answers wait for the log. No fiber waits here: apply
-//! answers a batch when it has applied its entries, and the Raft owner when it refuses them.
+//! `Replies` holds the executed batches whose answers wait for the log. No fiber waits here. The
+//! apply fiber answers a batch when it has applied its entries, and the Raft owner answers it when
+//! it refuses them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,11 +18,11 @@ use crate::group::{MAX_WAITING, from_propose};
 /// Jobs that were executed together.
 pub(super) struct Executed {
     pub(super) jobs: Vec<Box<dyn Task>>,
-    /// Their entries, if they have any.
+    /// The log entries of the jobs, if they have any.
     pub(super) appending: Option<Appending<Outcome>>,
-    /// Their changes count against the budget until they are applied.
+    /// The memory budget's charge for the changes of the jobs, until they are applied.
     pub(super) write_batches: Charge,
-    /// Batches with the same number build on each other.
+    /// The number of the pipeline. Batches with the same number build on each other.
     pub(super) pipeline: u64,
     /// The term of the pipeline, and the entry after those that the jobs have seen or made.
     pub(super) next: EntryId,
@@ -32,6 +33,8 @@ pub(super) struct Replies {
     liveness: Arc<Liveness>,
 }
 
+/// The executed batches that the log has not decided yet, in order.
+///
 /// # Invariants
 /// A batch is decided after all earlier ones, because it may have seen their changes.
 #[derive(Default)]
@@ -55,8 +58,8 @@ impl Replies {
         self.waiting.lock(|waiting| waiting.batches.len() < MAX_WAITING)
     }
 
-    /// Returns whether a batch has failed since the last call. The blocked clients that it has
-    /// served are then not served.
+    /// Returns whether a batch has failed since the last call. The blocked clients that a failed
+    /// batch has served count as not served.
     pub(super) fn take_failure(&self) -> bool {
         self.waiting.lock(|waiting| std::mem::take(&mut waiting.has_failed))
     }

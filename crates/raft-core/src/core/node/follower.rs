@@ -28,7 +28,7 @@ use super::{Core, RoleState, stalls};
 pub(super) struct Follower {
     verified: Index,
     acknowledged: Index,
-    /// The highest commit index that the leader has named beside its messages.
+    /// The highest commit index that the leader has named outside its appends and heartbeats.
     leader_commit: Index,
     answer: Answer,
     /// Whether the last report to the leader said that this node is stalled.
@@ -40,9 +40,10 @@ pub(super) struct Follower {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Answer {
     NotDue,
-    /// When more is durable than was acknowledged.
+    /// The follower acknowledges when more entries are durable than it has acknowledged.
     OnProgress,
-    /// At once, even without progress: an earlier answer may be lost.
+    /// The follower acknowledges at once, even without progress, because an earlier answer may be
+    /// lost.
     Now,
 }
 
@@ -88,7 +89,7 @@ impl Core {
     /// Gives a vote, or answers whether it would (paper §5.2, §5.4.1, thesis §9.6).
     pub(super) fn handle_vote_request(&mut self, from: NodeId, term: Term, request: RequestVote) {
         let may_vote = if request.pre_vote {
-            // The question is about a term that has not begun, in which no vote is given yet. A
+            // A PreVote asks about a term that has not begun, in which no vote is given yet. A
             // candidate may still win the current term.
             term > self.term && self.gate.is_idle() && !matches!(self.role, RoleState::Candidate { .. })
         } else {
@@ -122,8 +123,9 @@ impl Core {
             return;
         }
         self.catch_up.heard(commit_index);
-        // A state machine that cannot keep up must not fill the memory: drops the append as the
-        // network might. Committed entries can be applied without any further append, so this ends.
+        // A state machine that cannot keep up must not fill the memory, so the follower drops the
+        // append, as the network might. This state ends by itself, because committed entries are
+        // applied without any further append.
         if !entries.is_empty() && self.is_far_ahead_of_apply() {
             return;
         }
@@ -216,7 +218,8 @@ impl Core {
         self.send(leader, Body::HeartbeatResponse(response));
         self.report_stall(true);
         if heartbeat.commit_index > shared {
-            // This node has lost those entries, or does not know that it has them.
+            // This node has lost the entries up to the leader's commit index, or does not know that
+            // it has them.
             self.reject_append(EntryId { term: self.term, index: heartbeat.commit_index });
         }
     }

@@ -43,9 +43,10 @@ pub(super) struct Leader {
     heartbeat_elapsed: u32,
     pub(super) stalls: Stalls,
     transfer: Option<Transfer>,
-    /// A transfer in this term has failed.
+    /// Whether a leadership transfer has failed in this term.
     pub(super) transfer_failed: bool,
-    /// Number of questions asked in this term, see `progress`.
+    /// The number of times that peers were asked for the end of their logs in this term, see
+    /// `progress`.
     questions: u64,
     /// The witnesses that want a snapshot, each with the entry that it must include.
     pub(super) snapshot_requests: Vec<(NodeId, Index)>,
@@ -54,15 +55,16 @@ pub(super) struct Leader {
 /// Election timeouts for which a removed member still receives the log.
 const REMOVED_TIMEOUTS: u32 = 4;
 
-/// A larger probe without an answer is not sent again with each heartbeat: it may be in flight.
-/// Heartbeats overtake it, so on a slow link its copies would pile up faster than they leave.
+/// An unanswered probe above this size is not repeated with each heartbeat, because it may be in
+/// flight. Heartbeats overtake it, so on a slow link its copies would pile up faster than they
+/// leave.
 const MAX_REPEATED_BYTES: u64 = 512;
 
 /// A leadership transfer that is in progress (thesis §3.10).
 #[derive(Clone, Copy, Debug)]
 struct Transfer {
     to: NodeId,
-    /// Ticks since it began; it fails after an election timeout.
+    /// The ticks since the transfer began. The transfer fails after an election timeout.
     elapsed: u32,
     /// The peer was asked to campaign.
     asked: bool,
@@ -101,7 +103,8 @@ impl Leader {
                 .is_some_and(|before| before.is_continued_by(member));
             let progress = known.remove(&member.id).filter(|_| is_same).unwrap_or_else(|| {
                 let mut progress = Progress::new(next_index);
-                // Counts as heard until the next CheckQuorum: it had no time to answer.
+                // A new member counts as active until the next CheckQuorum, because it has had no
+                // time to answer.
                 progress.recent_active = true;
                 progress
             });
@@ -147,8 +150,8 @@ impl Leader {
         self.transfer.map(|transfer| transfer.to)
     }
 
-    /// Whether answers to heartbeats are awaited: by reads, and for peers that lack entries. For
-    /// these an answer shows that earlier appends are lost.
+    /// Whether the leader waits for answers to heartbeats. Reads need those answers. So do peers
+    /// that lack entries, whose answer shows that earlier appends are lost.
     pub(super) fn awaits_heartbeat_answers(&self, last: Index) -> bool {
         self.reads.len() > 0 || self.peers.iter().any(|(_, progress)| progress.match_index < last)
     }
@@ -315,7 +318,7 @@ impl Core {
             self.ask_peers_in_doubt();
             self.ask_about_apply();
             self.repeat_transfer();
-            // In a cluster of one no answer will confirm the reads.
+            // In a cluster of one node, no answer will arrive to confirm the reads.
             self.confirm_reads();
         } else {
             let commit = self.log.commit();
@@ -418,7 +421,7 @@ impl Core {
         progress.recent_active = true;
         match response {
             AppendResponse::Accepted { match_index } => {
-                // No log can agree with entries that were never sent.
+                // A follower cannot have entries that this leader has never sent.
                 if match_index > self.log.last().index {
                     return;
                 }
@@ -640,7 +643,7 @@ impl Core {
                 progress.next_index = progress.next_index.max(meta.last.index + 1);
                 progress.needed_after = Some(meta.last.index);
             }
-            // Continues when the peer answers, or at its next heartbeat.
+            // Replication continues when the peer answers, or at its next heartbeat.
             progress.paused = true;
         }
     }

@@ -58,9 +58,9 @@ pub(super) struct Promise {
     longest_ms: u64,
     /// The node gives no votes before this time.
     until: Duration,
-    /// Whether it asks for promises when it leads.
+    /// Whether the node asks for promises when it leads.
     asks: bool,
-    /// A requested election that has to wait.
+    /// Whether a requested election waits for the end of a promise.
     campaign_due: bool,
 }
 
@@ -71,7 +71,7 @@ pub(super) struct Lease {
     rounds: VecDeque<(ReadToken, Duration)>,
     /// The beginning of the newest round to which a majority has answered with a promise.
     since: Option<Duration>,
-    /// The leader has asked another node to take over.
+    /// Whether the leader has given up its lease, by asking another node to campaign.
     is_given_up: bool,
 }
 
@@ -136,7 +136,8 @@ impl Core {
     /// `None` if the node does not lead, or has no lease.
     pub fn lease_until(&self) -> Option<Duration> {
         let RoleState::Leader(leader) = &self.role else { return None };
-        // Before that the state may lack writes that earlier leaders have acknowledged.
+        // Until an entry of this term is applied, the state may lack writes that earlier leaders
+        // have acknowledged.
         if !leader.has_committed() || self.log.applied() < leader.first_index {
             return None;
         }
@@ -154,7 +155,7 @@ impl Core {
         self.promise.campaign_due = false;
     }
 
-    /// Notes a requested election, if a promise forbids it now.
+    /// Postpones a requested election if a promise forbids it now. Returns whether it is postponed.
     pub(super) fn postpones_campaign(&mut self) -> bool {
         self.promise.campaign_due = self.has_promised();
         self.promise.campaign_due

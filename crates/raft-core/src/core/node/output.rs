@@ -12,14 +12,16 @@ use super::{Core, RoleState};
 const MAX_WRITE_BYTES: usize = 16 << 20;
 
 impl Core {
-    /// The order matters for speed only: storage first, because it takes longest.
+    /// Produces all effects that are due. Their order matters only for speed: storage comes first,
+    /// because it takes longest.
     pub(super) fn flush(&mut self) {
         if self.failed {
             return;
         }
         self.flush_persist();
         self.flush_replication();
-        // A leader that sees the acknowledgement first would take this node for ready.
+        // The stall is reported first. A leader that saw the acknowledgement first would consider
+        // this node ready.
         self.report_stall(false);
         self.flush_acknowledgement();
         self.flush_apply();
@@ -73,8 +75,9 @@ impl Core {
 
     /// The state that storage should hold besides the log.
     pub(super) fn hard_state(&self) -> HardState {
-        // Never ahead of the durable log. Otherwise, after a crash in the middle of a write, the
-        // commit index would cover an old entry that the rest of the write was to replace.
+        // The stored commit index is never ahead of the durable log. Otherwise, after a crash in
+        // the middle of a write, it would cover an old entry that the rest of the write was to
+        // replace.
         let commit_index = self.log.applicable();
         HardState { term: self.term, voted_for: self.voted_for, commit_index }
     }

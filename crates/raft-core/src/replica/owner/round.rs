@@ -1,4 +1,4 @@
-//! The loop of the owner: each round waits for events, and passes them to the core.
+//! The loop of the owner fiber. Each round waits for events, and passes them to the core.
 //!
 //! Ready clients run before a log write or a round of heartbeats begins. Otherwise requests that
 //! are already in their sockets would need an fsync of their own. On a busy worker, a round begins
@@ -20,12 +20,12 @@ use super::Owner;
 /// Events taken from the queue at once.
 const MAX_GATHERED_EVENTS: usize = 1024;
 
-/// The number of requests at which the owner waits for no more: each has a small share of the
-/// fsync.
+/// With this number of requests, the owner waits for no more, because each request already bears
+/// only a small share of the fsync.
 const ENOUGH_REQUESTS: usize = 256;
 
 impl<O: Send + 'static, D: Disk> Owner<O, D> {
-    /// Works until it must stop, or an error ends it.
+    /// Runs rounds until the replica is stopped or fails.
     pub(in crate::replica) fn run(mut self) {
         let mut gathered = Vec::new();
         while !self.shared.is_stopping() {
@@ -83,8 +83,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let until = self.ticker.plan(self.core.ticks_until_due().min(self.max_planned_ticks));
         let until = self.points.next_renewal(&self.core).map_or(until, |renewal| renewal.min(until));
         if self.unreachable.is_empty() {
-            // An error means that the tick is due, or that every handle is dropped; a nudge reports
-            // the latter.
+            // An error means that the tick is due, or that every handle is dropped. A nudge reports
+            // the dropped handles, so the error can be ignored.
             let _ = self.events.recv_many_until(gathered, MAX_GATHERED_EVENTS, until);
         } else {
             self.events.try_recv_many(gathered, MAX_GATHERED_EVENTS);
@@ -92,9 +92,9 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         until
     }
 
-    /// Whether the other fibers of the worker run before this round, because it may begin a write
-    /// or a round of heartbeats. Requests that are in their sockets already then take part in it.
-    /// Otherwise they would wait for its end, and cost a sync or a round of their own.
+    /// Whether the worker's other fibers should run before this round, because the round may begin
+    /// a log write or a round of heartbeats. Requests that are already in their sockets then take
+    /// part in it. Otherwise they would wait for its end, and need their own fsync or heartbeats.
     fn expects_more_requests(&self, gathered: &[ReplicaEvent<O>]) -> bool {
         let held = self.requests.held_proposals();
         let proposes = held > 0 || gathered.iter().any(|event| matches!(event, ReplicaEvent::Propose(_)));
@@ -174,7 +174,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                     self.snapshots.replace(id, &mut self.apply);
                 }
                 self.core.step(Event::SnapshotSent { to, meta: sent });
-                // What was sent may have been the last use of an old one.
+                // The transfer may have been the last use of an old snapshot, which can then be
+                // removed.
                 self.snapshots.prune(&self.core);
             }
             ReplicaEvent::TriggerSnapshot => self.apply.push(ApplyJob::Snapshot { is_needed: false }),
@@ -225,8 +226,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         }
     }
 
-    /// Refuses the requests that the core does not have yet. Clients of the others see that their
-    /// sender was dropped.
+    /// Refuses the requests that the core has not received yet. The clients of all other requests
+    /// see that their sender was dropped.
     fn end(self, mut left: Vec<ReplicaEvent<O>>) {
         self.shared.set_lease(None);
         self.events.close();

@@ -58,7 +58,8 @@ impl<S: StateMachine> RaftService<S> {
 
     /// Refuses a frame that cannot be decoded or is not for this node: peers are not trusted.
     fn refuse(&self, cx: &CallContext, reason: &dyn std::fmt::Display) -> Status {
-        // The first one and then every 1024th: a broken peer must not fill the disk with log lines.
+        // Only the first refusal and then every 1024th is logged, so that a broken peer cannot fill
+        // the disk with log lines.
         if self.refused.fetch_add(1, Ordering::Relaxed).is_multiple_of(1024) {
             tracing::warn!(peer = %cx.peer(), %reason, "refused a raft frame");
         }

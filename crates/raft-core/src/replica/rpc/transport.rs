@@ -1,4 +1,4 @@
-//! `RpcTransport` sends to the peers.
+//! `RpcTransport` sends Raft messages to the peers over `fiber-rpc`.
 //!
 //! Messages are sent one way. Messages that are sent together share a frame; the channel's writer
 //! fiber gathers frames into one write. If there is no connection or the outbox is full, a message
@@ -78,7 +78,7 @@ impl RpcTransport {
         config: &ChannelConfig,
         login: Option<Arc<dyn Login>>,
     ) -> RpcTransport {
-        // The rest is for the data around the entries.
+        // The other half of a frame is left for the data around the entries.
         let frame_bytes = (config.frame.max_payload / 2).min(MAX_FRAME_BYTES);
         let transport = RpcTransport {
             cluster,
@@ -142,7 +142,8 @@ impl RpcTransport {
         peer.ok_or(Dropped)
     }
 
-    /// LZ4 if both nodes have a zone, and not the same. Otherwise the channel decides.
+    /// Returns LZ4 if the two nodes are in different zones. Otherwise the channel chooses the
+    /// compression.
     fn compression(&self, from: NodeId, to: NodeId) -> Option<Compression> {
         self.zones.lock(|zones| (zones.get(&from)? != zones.get(&to)?).then_some(Compression::Lz4))
     }

@@ -128,8 +128,8 @@ impl<D: Disk> Wal<D> {
         let mut records = 0;
         for write in writes {
             if let Some(hard_state) = write.hard_state {
-                // Only the last one of a batch counts: the batch is durable as a whole or not at
-                // all.
+                // Only the last hard state of a batch counts, because the batch is durable as a
+                // whole or not at all.
                 self.defer(hard_state);
             }
             if let Some(meta) = &write.snapshot {
