@@ -79,8 +79,14 @@ fn compression(session: &Session) -> Table {
     table
         .notes
         .push("Request and reply are compressed. Bytes on the wire are those of both ways.".to_owned());
+    let mut methods = vec!["none", "lz4"];
+    if cfg!(feature = "zstd") {
+        methods.push("zstd");
+    } else {
+        table.notes.push("The rows for zstd need a build with `--features moon-bench/zstd`.".to_owned());
+    }
     for bytes in sizes {
-        for how in ["none", "lz4", "zstd"] {
+        for how in &methods {
             let mut rows = [
                 ("p50", Row::new(format!("{}, {how}", size(*bytes)), "us", Better::Lower, None)),
                 ("client", Row::new("  CPU time of the client", "us", Better::Lower, None)),

@@ -121,7 +121,8 @@ fn compression(arguments: &Arguments) -> Compression {
     match arguments.text("compression") {
         Some("none") | None => Compression::None,
         Some("lz4") => Compression::Lz4,
-        Some("zstd") => Compression::Zstd,
+        Some("zstd") if cfg!(feature = "zstd") => Compression::Zstd,
+        Some("zstd") => fail("compression=zstd needs a build with `--features moon-bench/zstd`"),
         Some(other) => fail(&format!("compression={other}: neither `none` nor `lz4` nor `zstd`")),
     }
 }
