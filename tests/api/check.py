@@ -9,10 +9,10 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from rustdoc import HERE, Item, Workspace, cargo
+from rustdoc import HERE, LIBRARIES, Item, Workspace, cargo
 
 CHECKOUT = HERE.parents[1]
-LISTED = ("kvserver", "kv_client")
+LISTED = (*LIBRARIES, "kvserver", "kv_client")
 KINDS = {"module": "mod", "function": "fn", "struct_field": "field", "constant": "const", "assoc_const": "const", "type_alias": "type"}
 
 

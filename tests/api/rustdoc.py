@@ -11,6 +11,8 @@ from typing import Any
 
 Json = Any
 HERE = Path(__file__).resolve().parent
+# Each library has a list of its own, so a re-export of one of its items is not followed.
+LIBRARIES = ("fiber_runtime", "fiber_rpc", "raft_core")
 # A public path can re-export an item of a hidden module, so the JSON needs the hidden items.
 FLAGS = "-Zunstable-options --output-format json --document-hidden-items --cap-lints allow"
 
@@ -67,7 +69,7 @@ class Item:
 
 
 class Workspace:
-    """The JSON of `kvserver` and the `kv-*` crates of a checkout."""
+    """The JSON of the libraries, `kvserver` and the `kv-*` crates of a checkout."""
 
     def __init__(self, checkout: Path) -> None:
         [metadata] = cargo(checkout, "metadata", "--no-deps", "--format-version=1")
@@ -75,15 +77,15 @@ class Workspace:
         # The packages of the step `docs` of .ci/run. Another choice gives the dependencies other features, and compiles them again.
         self.selection = ["--quiet", "--locked", "--lib", *(f"--package={name}" for name in names)]
         cargo(checkout, "doc", "--no-deps", *self.selection)
-        followed = [name.replace("-", "_") for name in names if name == "kvserver" or name.startswith("kv-")]
-        self.crates = {name: json.loads(Path(metadata["target_directory"], "doc", f"{name}.json").read_bytes()) for name in followed}
+        documented = [*LIBRARIES, *(name.replace("-", "_") for name in names if name == "kvserver" or name.startswith("kv-"))]
+        self.crates = {name: json.loads(Path(metadata["target_directory"], "doc", f"{name}.json").read_bytes()) for name in documented}
 
     def target(self, use: Item) -> Item:
         """Returns the item that `use` re-exports, or `use` itself if that item is in a crate that is not followed."""
         if str(use.inner["id"]) in use.crate["index"]:
             return Item(use.crate, use.inner["id"])
         wanted = use.crate["paths"][str(use.inner["id"])]
-        crate = self.crates.get(wanted["path"][0])
+        crate = None if wanted["path"][0] in LIBRARIES else self.crates.get(wanted["path"][0])
         if crate is None and not use.inner["is_glob"]:
             return use
         for key, found in crate["paths"].items() if crate else ():
