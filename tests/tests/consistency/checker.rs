@@ -220,7 +220,7 @@ fn a_limit_gives_an_unknown_verdict() {
 /// Returns the folder `name` of the recorded histories, or prints a message and returns `None`.
 fn recorded(name: &str) -> Option<PathBuf> {
     let Ok(data) = std::env::var("MOON_DATA") else {
-        println!("skipped: MOON_DATA is not set, so there are no recorded histories to replay");
+        println!("skipped: needs the histories of Porcupine in the folder that MOON_DATA names");
         return None;
     };
     // A relative path starts at the workspace, where `.ci/run` is, not at this package.

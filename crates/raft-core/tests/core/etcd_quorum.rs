@@ -111,7 +111,7 @@ impl Command {
 #[test]
 fn quorums_decide_as_in_the_scripts_of_etcd() {
     let Some(data) = std::env::var_os("MOON_DATA") else {
-        println!("skipped: MOON_DATA is not set");
+        println!("skipped: needs the test scripts of etcd-io/raft in the folder that MOON_DATA names");
         return;
     };
     let folder = std::path::Path::new(&data).join("etcd-raft/quorum");

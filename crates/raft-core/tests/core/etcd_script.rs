@@ -124,7 +124,7 @@ fn words(line: &str) -> Vec<String> {
 /// set.
 pub(crate) fn scripts(folder: &str) -> Option<Vec<(PathBuf, String)>> {
     let Some(data) = std::env::var_os("MOON_DATA") else {
-        println!("skipped: MOON_DATA is not set");
+        println!("skipped: needs the test scripts of etcd-io/raft in the folder that MOON_DATA names");
         return None;
     };
     let folder = Path::new(&data).join("etcd-raft").join(folder);

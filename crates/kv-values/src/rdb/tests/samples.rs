@@ -16,7 +16,7 @@ use crate::value::{Collection, Kind};
 #[test]
 fn every_sample_holds_what_a_real_server_found() {
     let Some(data) = std::env::var_os("MOON_DATA") else {
-        println!("skipped: MOON_DATA is not set");
+        println!("skipped: needs the RDB files of other projects in the folder that MOON_DATA names");
         return;
     };
     let folders = Path::new(&data).join("rdb").read_dir().unwrap();
