@@ -35,7 +35,8 @@ impl Counted {
         for (address, keys) in &self.by_address {
             let Some(earlier) = before.by_address.get(address) else { continue };
             for (key, total) in keys {
-                // A key that was not among the reported ones had at most as much as the last of them.
+                // A key that was not among the reported ones had at most as much as the last of
+                // them.
                 let least =
                     || earlier.values().min().copied().filter(|_| earlier.len() >= keys.len()).unwrap_or(0);
                 let grown = total.saturating_sub(earlier.get(key).copied().unwrap_or_else(least));

@@ -114,7 +114,8 @@ impl ChangeSource {
             Position::FIRST_GAIN => {
                 changes.first_gain_after(query.position.gained).ok_or("the node has not applied the move")?
             }
-            // The log has lost entries that the cursor has passed, as with an older copy of all disks.
+            // The log has lost entries that the cursor has passed, as with an older copy of all
+            // disks.
             next if next > changes.end() => return Ok((Answer::Gone, Listing::default())),
             next => next,
         };

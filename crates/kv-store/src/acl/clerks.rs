@@ -88,7 +88,8 @@ impl Rights {
         if scope.is_prefix { self.check_prefix(&scope.key) } else { self.check("get", [&scope.key]) }
     }
 
-    /// Checks a look at the hot keys. It shows only those that the user [may read](Rights::may_read).
+    /// Checks a look at the hot keys. It shows only those that the user [may
+    /// read](Rights::may_read).
     pub fn check_hot_keys(&self) -> Result<(), String> {
         self.check("hotkeys start", []).and_then(|()| self.check("hotkeys get", []))
     }

@@ -354,7 +354,8 @@ pub struct Changes {
     /// From there to the watches.
     notifier: Notify,
     sieve: sieve::Sieve,
-    /// A watch holds a permit while it sends a large value, and a reader while it lists a large entry.
+    /// A watch holds a permit while it sends a large value, and a reader while it lists a large
+    /// entry.
     pub large_parts: Semaphore,
 }
 

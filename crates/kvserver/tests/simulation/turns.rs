@@ -1,6 +1,6 @@
-//! After the faults, every data voter leads in turn, and serves a client at each node: a write, a write
-//! without an effect, a read, a blocking pop and a subscription. Each counts the subscribers of the
-//! leader before it.
+//! After the faults, every data voter leads in turn, and serves a client at each node: a write, a
+//! write without an effect, a read, a blocking pop and a subscription. Each counts the subscribers
+//! of the leader before it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Readers of `CHANGES` keep a copy of the names of some keys, which must equal the store in the
-//! end. Each key is written once. So a reader must get each acknowledged write once, those of a slot
-//! in order, and both keys of a transaction in one reply.
+//! end. Each key is written once. So a reader must get each acknowledged write once, those of a
+//! slot in order, and both keys of a transaction in one reply.
 
 use std::collections::BTreeSet;
 

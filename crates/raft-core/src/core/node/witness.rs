@@ -91,7 +91,8 @@ impl Core {
             leader.snapshot_requests.retain(|(id, _)| *id != from);
             leader.snapshot_requests.push((from, wanted));
             if wanted == end && leader.transferring().is_none() {
-                // The witness has lost a snapshot of the whole log, and only a newer one replaces it.
+                // The witness has lost a snapshot of the whole log, and only a newer one replaces
+                // it.
                 self.append(EntryKind::Noop, Bytes::new());
             }
         }
