@@ -1,8 +1,7 @@
 //! The databases: one writer changes them, and any number of fibers read them.
 //!
 //! ```text
-//! log entry ──► KvMachine::apply ──► Database: newest, recent, past, preserved ◄── View / Pin ◄──
-//! reads
+//! log entry ──► KvMachine::apply ──► Database: newest, recent, past, preserved ◄── View / Pin ◄── reads
 //!                    │                                        ▲                          │
 //!                    └── garbage queue ── removes versions ───┘                          │
 //!                          outside the horizon ◄─────────────────── pins hold it back ───┘
