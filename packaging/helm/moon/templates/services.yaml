@@ -1,0 +1,53 @@
+{{- $name := include "moon.fullname" . -}}
+# For clients: any data node that is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "moon.labels" . | nindent 4 }}
+  {{- with .Values.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  selector:
+    {{- include "moon.selector" . | nindent 4 }}
+    app.kubernetes.io/component: data
+  ports:
+    - {name: redis, port: {{ .Values.service.ports.redis }}, targetPort: redis}
+    - {name: redis-cluster, port: {{ .Values.service.ports.cluster }}, targetPort: redis-cluster}
+    - {name: redis-sentinel, port: {{ .Values.service.ports.sentinel }}, targetPort: redis-sentinel}
+---
+# Gives each node a name. Nodes find each other before they are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-headless
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "moon.labels" . | nindent 4 }}
+    moon.internal/service: headless
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "moon.selector" . | nindent 4 }}
+  ports:
+    - {name: rpc, port: 21920}
+    - {name: http, port: 21940}
+{{- if .Values.witness.enabled }}
+---
+# Accepts connections only while a witness with the newest template is ready. A data node waits for that before it stops.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-witness
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "moon.labels" . | nindent 4 }}
+spec:
+  selector:
+    {{- include "moon.selector" . | nindent 4 }}
+    moon.internal/revision: {{ include "moon.witnessRevision" . | quote }}
+  ports:
+    - {name: rpc, port: 21920}
+{{- end }}
