@@ -1,0 +1,71 @@
+# Three nodes of Moon: `docker compose up --wait`. docs/start/helm-and-compose.md describes this file.
+# Clients on the host connect to 127.0.0.1 at the ports 6379 to 6381, and clients in other containers to moon:6379.
+# MOON_PASSWORD sets a password of letters and digits, and MOON_IMAGE names another image.
+name: moon
+
+x-node: &node
+  # `packaging/build redis` builds this image. It has redis-cli, and wget for the health check.
+  image: ${MOON_IMAGE:-moon-redis:0.5.0}
+  # The variables below take the place of a configuration file.
+  entrypoint: [/usr/bin/kvserver, --file=/dev/null]
+  user: "999:999"
+  restart: unless-stopped
+  # A graceful shutdown first moves the clients and the leadership to the other nodes.
+  stop_grace_period: 30s
+  networks:
+    default:
+      aliases: [moon]
+  healthcheck:
+    test: [CMD, wget, -q, -Y, "off", -O, "-", "http://127.0.0.1:21940/readyz"]
+    interval: 2s
+    start_period: 10m
+  # Each variable KVSERVER_KEY sets a key of `kvserver reference`.
+  environment:
+    KVSERVER_DATA: /data
+    KVSERVER_PASSWORD: ${MOON_PASSWORD:-}
+    # Without a cluster secret, other containers could read the data at the peer port without the password.
+    KVSERVER_CLUSTER_SECRET: ${MOON_PASSWORD:+cluster-secret-of-${MOON_PASSWORD}}
+    KVSERVER_PROTECTED_MODE: "off"
+    KVSERVER_RPC_PLAINTEXT: anywhere
+    KVSERVER_HELLO_SERVER: redis
+    # Cluster clients use port 16379, and Sentinel clients 26379.
+    KVSERVER_STRICT_PORTS: "on"
+    KVSERVER_SENTINEL_PORT_OFFSET: 20000
+    KVSERVER_REPLICA_PORT_OFFSET: 200
+    KVSERVER_NODE0IP: moon-0
+    KVSERVER_NODE0PORT: 21920
+    KVSERVER_NODE0RESP: 6379
+    KVSERVER_NODE0HTTP: 21940
+    KVSERVER_NODE0LISTEN: 0.0.0.0
+    KVSERVER_NODE1IP: moon-1
+    KVSERVER_NODE1PORT: 21920
+    KVSERVER_NODE1RESP: 6379
+    KVSERVER_NODE1HTTP: 21940
+    KVSERVER_NODE1LISTEN: 0.0.0.0
+    KVSERVER_NODE2IP: moon-2
+    KVSERVER_NODE2PORT: 21920
+    KVSERVER_NODE2RESP: 6379
+    KVSERVER_NODE2HTTP: 21940
+    KVSERVER_NODE2LISTEN: 0.0.0.0
+
+services:
+  moon-0:
+    <<: *node
+    command: [--id=0]
+    ports: ["127.0.0.1:6379:6379", "127.0.0.1:21940:21940"]
+    volumes: ["moon-0:/data"]
+  moon-1:
+    <<: *node
+    command: [--id=1]
+    ports: ["127.0.0.1:6380:6379", "127.0.0.1:21941:21940"]
+    volumes: ["moon-1:/data"]
+  moon-2:
+    <<: *node
+    command: [--id=2]
+    ports: ["127.0.0.1:6381:6379", "127.0.0.1:21942:21940"]
+    volumes: ["moon-2:/data"]
+
+volumes:
+  moon-0:
+  moon-1:
+  moon-2:
