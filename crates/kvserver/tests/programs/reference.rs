@@ -65,20 +65,45 @@ fn the_configuration_page_has_each_key() {
     assert_current("configuration.md", |_| KEYS.iter().map(section).collect());
 }
 
-/// Returns a section for a command, and for each command that its help lists.
-fn help_sections(program: &str, words: &[&str]) -> String {
+/// Splits a help text into its lines, and keeps the lines of an option together.
+fn items(help: &str) -> Vec<String> {
+    let mut items: Vec<String> = Vec::new();
+    for line in help.lines() {
+        match items.last_mut().filter(|_| line.starts_with("        ")) {
+            Some(item) => item.extend(["\n", line]),
+            None => items.push(line.to_owned()),
+        }
+    }
+    items
+}
+
+/// Returns a section for a command, and for each command that its help lists. It leaves out the
+/// options among the `common` items.
+fn help_sections(program: &str, words: &[&str], common: &[String]) -> String {
     let output =
         Command::new(program).args(&words[1..]).arg("--help").env_remove("COLUMNS").output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
     let help = Vec::from_iter(text(&output).lines().map(|line| line.trim_end().to_owned())).join("\n");
+    let all = items(&help);
+    let is_common = |item: &&String| {
+        let is_equal = |other: &String| other.split_whitespace().eq(item.split_whitespace());
+        item.starts_with("`kvctl --help` lists")
+            || item.trim_start().starts_with('-') && common.iter().any(is_equal)
+    };
+    let own = Vec::from_iter(all.iter().filter(|item| !is_common(item)).map(String::as_str)).join("\n");
+    let own = own.trim_end().trim_end_matches("Options:").trim_end();
     let level = "#".repeat(words.len() + 1);
-    let mut sections = format!("{level} {}\n\n```text\n{help}\n```\n\n", words.join(" "));
+    let mut sections = format!("{level} {}\n\n```text\n{own}\n```\n\n", words.join(" "));
     // Commands are listed between the usage and the options.
     let lists = help.split_once("Usage: ").unwrap().1.split("\nOptions:").next().unwrap();
     for line in lists.lines().filter_map(|line| line.strip_prefix("  ")) {
         let name = line.split(' ').next().unwrap();
         if name.starts_with(char::is_lowercase) && !["help", "ctl"].contains(&name) {
-            sections += &help_sections(program, &[words, &[name]].concat());
+            sections += &help_sections(
+                program,
+                &[words, &[name]].concat(),
+                if common.is_empty() { &all } else { common },
+            );
         }
     }
     sections
@@ -87,8 +112,8 @@ fn help_sections(program: &str, words: &[&str]) -> String {
 #[test]
 fn the_command_line_page_has_each_help_text() {
     assert_current("cli.md", |name| match name {
-        "kvserver" => help_sections(server_path(), &[name]),
-        _ => help_sections(kvctl_path(), &[name]),
+        "kvserver" => help_sections(server_path(), &[name], &[]),
+        _ => help_sections(kvctl_path(), &[name], &[]),
     });
 }
 

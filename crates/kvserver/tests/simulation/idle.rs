@@ -61,7 +61,8 @@ pub(crate) fn check_idle(cluster: &Cluster) {
     }
     time::sleep(LEASE_TIME);
     for machine in cluster.machines().iter().filter(|machine| !machine.is_witness()) {
-        within(SETTLE_TIME, || {
+        // A snapshot that is being saved keeps its revision.
+        within(cluster.settle_time(), || {
             if has_old_pin(&machine.node().unwrap()) {
                 return Err(format!("{machine} keeps an old revision"));
             }

@@ -16,6 +16,9 @@ use super::origin::{self, Origin};
 use super::snapshots;
 use super::state_machine::StateMachine;
 
+/// The memory of a witness must not grow with its log, as that for the reuse of files does.
+const WITNESS_REUSED_BYTES: u64 = 256 << 20;
+
 /// The state that was found in storage.
 pub(super) struct Storage<S, D: Disk> {
     pub(super) wal: Wal<D>,
@@ -76,6 +79,9 @@ pub(super) fn open<S: StateMachine, D: Disk>(
     };
     let (mut wal, recovered, evicted) =
         Wal::open_within(disk, wal_dir, wal_config, origin.beginning(), Some(log_memory), check)?;
+    if is_witness {
+        wal.limit_reuse(WITNESS_REUSED_BYTES);
+    }
     let members = members.unwrap_or_else(|| wal.identity().map_or(origin.founders(), Identity::founders));
     store.prepare()?;
     if !is_witness {

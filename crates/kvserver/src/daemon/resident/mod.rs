@@ -45,6 +45,9 @@ const BACKLOG_SHARE: u64 = 4;
 const MIN_GROWTH_BYTES: u64 = 32 << 20;
 const GROWTH_SHARE: u64 = 8;
 
+/// The growth that is required on a witness, which has few pages.
+const WITNESS_GROWTH_BYTES: u64 = 2 << 20;
+
 /// The number of periods before the last repeat of a release. Large values are freed in the
 /// background, so a release is repeated after 1, 2, 4, … periods.
 const LAST_REPEAT: u32 = 64;
@@ -66,7 +69,8 @@ pub(super) fn follow(group: &Arc<Group>, settings: &Settings) {
 }
 
 fn run(group: &Group, mut container: Option<Container>) {
-    let mut uncounted = Uncounted { least: resident_bytes(), periods: None };
+    let min_growth = if group.config.is_witness { WITNESS_GROWTH_BYTES } else { MIN_GROWTH_BYTES };
+    let mut uncounted = Uncounted { min_growth, least: resident_bytes(), periods: None };
     let mut pressure = Pressure::default();
     let mut sampled_at = time::now();
     let mut short_periods: u32 = 0;
@@ -174,6 +178,7 @@ impl Container {
 
 /// The resident memory that is neither data nor part of the budget.
 struct Uncounted {
+    min_growth: u64,
     /// Its smallest size since it has last grown enough for a release.
     least: u64,
     /// Periods since then, while releases are repeated.
@@ -184,8 +189,8 @@ impl Uncounted {
     /// Takes the figures of one period.
     fn needs_release(&mut self, resident: u64, counted: u64) -> bool {
         let bytes = resident.saturating_sub(counted);
-        if bytes >= self.least + MIN_GROWTH_BYTES.max(resident / GROWTH_SHARE) {
-            *self = Uncounted { least: bytes, periods: Some(0) };
+        if bytes >= self.least + self.min_growth.max(resident / GROWTH_SHARE) {
+            *self = Uncounted { least: bytes, periods: Some(0), ..*self };
         }
         self.least = self.least.min(bytes);
         self.periods = self.periods.filter(|periods| *periods < LAST_REPEAT).map(|periods| periods + 1);
@@ -220,7 +225,7 @@ mod tests {
 
     #[test]
     fn memory_that_cannot_be_returned_costs_only_a_few_releases() {
-        let mut uncounted = Uncounted { least: 10 * MIB, periods: None };
+        let mut uncounted = Uncounted { min_growth: MIN_GROWTH_BYTES, least: 10 * MIB, periods: None };
         let mut releases = |resident: u64, counted: u64| {
             (0..1000).filter(|_| uncounted.needs_release(resident * MIB, counted * MIB)).count()
         };

@@ -11,7 +11,7 @@ use crate::core::types::{Entry, EntryId, Index, NodeId};
 
 /// The most bytes of entries, and of a snapshot, that are in flight to a witness. They take about
 /// three times as much of its memory.
-pub(crate) const WITNESS_WINDOW_BYTES: usize = 4 << 20;
+pub(crate) const WITNESS_WINDOW_BYTES: usize = 2 << 20;
 
 /// Sends appends to one peer.
 pub(super) struct Sender<'a> {

@@ -82,6 +82,8 @@ pub struct Wal<D: Disk> {
     /// How many of the first sealed segments are no longer needed.
     covered: usize,
     spares: Spares,
+    /// The most bytes of segments and spares whose files may be reused.
+    reusable_bytes: u64,
     /// `None` unless the writer loop runs the log.
     filler: Option<Filler>,
     catalog: Arc<Catalog>,
@@ -101,6 +103,13 @@ pub struct Wal<D: Disk> {
 }
 
 impl<D: Disk> Wal<D> {
+    /// Reuses the files of at most `bytes` of segments at a time. Their marks take 0.8 % of that in
+    /// memory.
+    #[cfg(feature = "replica")]
+    pub(crate) fn limit_reuse(&mut self, bytes: u64) {
+        self.reusable_bytes = bytes;
+    }
+
     /// The owner of the log. `None` if it was not recorded, as in a log of format version 1.
     pub fn identity(&self) -> Option<&Identity> {
         self.identity.as_ref()

@@ -67,7 +67,9 @@ impl<D: Disk> Wal<D> {
         assert!(self.unsealed.is_none(), "the segment before {} has no seal", full.header.segment);
         self.unsealed = Some((full.file, full.path.clone(), full.header));
         // A batch that is larger than a segment leaves a file that is too long for the next ones.
-        let remains = if full.length <= self.usual_bytes() { full.remains } else { None };
+        let marked = self.sealed.iter().filter(|it| it.remains.is_some()).map(|it| it.bytes);
+        let has_room = marked.sum::<u64>() + self.spares.bytes() < self.reusable_bytes;
+        let remains = full.remains.filter(|_| has_room && full.length <= self.usual_bytes());
         self.sealed.push(Sealed { path: full.path, bytes: full.length, max_index: full.max_index, remains });
         self.place = place;
         self.deferred = false;
