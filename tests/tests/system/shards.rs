@@ -562,3 +562,20 @@ fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_lead
     assert!(values.iter().map(text).eq((0..3000).map(|number| format!("{number:0100}"))));
     [0, 2].into_iter().for_each(|shard| drop(shards.0[shard].wait_for_agreement()));
 }
+
+#[test]
+fn a_reader_of_changes_outlasts_the_removal_of_a_shard() {
+    let mut shards = Shards::two();
+    let mut client = shards.plain(0);
+    let mut cursor = call(&mut client, "CHANGES $").trim_end().to_owned();
+    assert_eq!(call(&mut client, "SET a 1"), "OK");
+    shards.kvctl("remove 1");
+    assert_eq!(call(&mut client, "DEL a"), "1");
+    for expected in ["0 a written", "0 a deleted"] {
+        let reply = call(&mut client, &format!("CHANGES {cursor} COUNT 1"));
+        assert!(reply.ends_with(expected), "{reply}");
+        cursor = reply.split(' ').next().unwrap().to_owned();
+    }
+    shards.0[1].kill(0);
+    assert_eq!(call(&mut client, &format!("CHANGES {cursor}")).split_whitespace().count(), 1);
+}

@@ -15,16 +15,17 @@
 mod cursor;
 mod source;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_rpc::{CallError, Code};
-use fiber_runtime::sync::channel;
+use fiber_runtime::sync::{Spin, channel};
 use fiber_runtime::time;
 use kv_process::runtime::at_once;
 use kv_protocol::command::since::CHANGES_SINCE;
 use kv_protocol::command::{Error, Refusal, random};
-use kv_protocol::slots::{self, FIRST_SHARD, SHARD_BIT, ShardId, Slots};
+use kv_protocol::slots::{self, FIRST_SHARD, Map, SHARD_BIT, ShardId, Slots};
 use kv_store::keyspace::{KeyChange, Listing};
 
 pub use cursor::Cursor;
@@ -73,6 +74,9 @@ pub struct ChangeFeed {
     pub source: ChangeSource,
     pub peers: Arc<Peers>,
     pub topology: Arc<Topology>,
+    /// The peer ports at which each shard was last asked. A reader needs the end of the log of a
+    /// shard that the map has just lost.
+    pub asked: Spin<BTreeMap<ShardId, Vec<String>>>,
 }
 
 impl ChangeFeed {
@@ -186,8 +190,9 @@ impl ChangeFeed {
             if is_gone && !may_pass {
                 return Err(FeedError::Gone("the changes after this cursor are no longer kept"));
             }
+            let is_removed = |map: &Map| !map.shards.contains_key(&shard) && shard <= map.last_id;
             match routes {
-                Some(routes) if !routes.map.shards.contains_key(&shard) && shard <= routes.map.last_id => {
+                Some(routes) if is_removed(&routes.map) && (is_late || !may_pass) => {
                     return Err(FeedError::Gone("the shard with the next changes was removed"));
                 }
                 _ if is_late && !group.knows_shard() => return Err(refused(Refusal::Starting)),
@@ -207,12 +212,15 @@ impl ChangeFeed {
             }
             // Until the node has its state, it may take the wrong shard for its own.
             None if is_own && group.knows_shard() => self.topology.description().replica_set(),
-            _ => return Vec::new(),
+            _ => return self.asked.lock(|asked| asked.get(&shard).cloned()).unwrap_or_default(),
         };
         let is_self = |id| is_own && id == group.id().0;
         set.members.retain(|member| !set.down.contains(&member.id) && !is_self(member.id));
         set.members.sort_by_key(|member| Some(member.id) != set.leader);
-        set.members.into_iter().map(|member| member.rpc).collect()
+        let addresses = Vec::from_iter(set.members.into_iter().map(|member| member.rpc));
+        let remembered = addresses.clone();
+        drop(self.asked.lock(|asked| asked.insert(shard, remembered)));
+        addresses
     }
 
     /// `None` if the node cannot answer now.

@@ -330,6 +330,7 @@ impl Node {
             source: change_source.clone(),
             peers: Arc::clone(&peers),
             topology: Arc::clone(&topology),
+            asked: Default::default(),
         };
         let api = Box::new(Api {
             config: Arc::clone(&config),
