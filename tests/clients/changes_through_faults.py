@@ -63,7 +63,7 @@ def write() -> None:
     clients = [connect(0, node, db) for node in range(3) for db in (0, 3)]
     for number in itertools.takewhile(lambda _: not is_over.is_set(), itertools.count()):
         client, key = random.choice(clients), f"key:{random.randrange(300)}"
-        other = random.choice([["SET", key, number], ["SET", key, number, "PX", 100], ["DEL", key], ["RPUSH", f"{key}:list", number]])
+        other = random.choice([f"SET {key} {number}", f"SET {key} {number} PX 100", f"DEL {key}", f"RPUSH {key}:list {number}"]).split()
         with contextlib.suppress(redis.RedisError):
             client.set(f"order:{number}", 1)
             acknowledged.append(number)
@@ -108,7 +108,7 @@ def start_readers() -> None:
 def stored() -> dict[tuple[int, bytes], bytes]:
     # The consumer keeps moving its cursor.
     keys = {db: [key for key in connect(0, 0, db).scan_iter(count=1000) if key != b"{audit}cursor"] for db in (0, 3)}
-    dumps = {}
+    dumps: dict[tuple[int, bytes], bytes] = {}
     for db, names in keys.items():
         pipeline = connect(0, 0, db).pipeline(transaction=False)
         for key in names:
