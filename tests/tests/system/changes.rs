@@ -70,7 +70,7 @@ fn each_change_says_what_has_happened() {
     assert_eq!(reader.read(""), "2 0-16383 flushed, 3 a written");
 
     run(&mut writer, "FLUSHALL");
-    assert_eq!(reader.read(""), "3 0-16383 flushed");
+    assert_eq!(reader.read(""), "0 0-16383 flushed, 3 0-16383 flushed");
     run(&mut writer, "SET brief 1 PX 300");
     assert_eq!(reader.read("COUNT 1"), "0 brief written");
     assert_eq!(reader.read("BLOCK 4000"), "0 brief expired");

@@ -52,6 +52,8 @@ const DIFFERENT: &[(&str, &[&str])] = &[
     ("msetex", &["tips"]),
     // One call changes all shards.
     ("function|delete function|load function|restore", &["tips"]),
+    // One call covers all nodes.
+    ("hotkeys|get hotkeys|reset hotkeys|start hotkeys|stop", &["tips"]),
     // It takes a bound on staleness.
     ("readonly", &["arity"]),
     // Every node has every channel.

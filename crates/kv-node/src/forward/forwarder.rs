@@ -376,9 +376,9 @@ impl Forwarder {
         })
     }
 
-    /// The term of `leader`, if this node follows it and the log may have receipts.
+    /// The term of `leader`, if this node follows it and reads the receipts in its log.
     fn receipt_term(&self, leader: NodeId) -> Option<Term> {
-        let replica = self.group.replica.get()?;
+        let replica = self.group.replica.get().filter(|replica| !replica.is_witness())?;
         let (_, term, own) = replica.standing();
         (own == Some(leader) && Dialect(lowest_version(&replica.members())).has_effects()).then_some(term)
     }

@@ -18,8 +18,9 @@ use fiber_runtime::time;
 use kv_archive::calls;
 use kv_node::auth::users::Auth;
 use kv_process::metrics::{Counter, Registry};
-use kv_protocol::command::{Call, Program};
+use kv_protocol::command::{Call, Origin, Program};
 use kv_protocol::throttle::Throttle;
+use kv_protocol::wire::programs::ORIGIN;
 use kv_protocol::wire::{is_refusal, login};
 use kv_store::acl::Directory;
 use kv_store::acl::clerks::Rights;
@@ -62,7 +63,8 @@ const FOR_USERS: &[(&str, &str, Needs)] = &[
 ];
 
 /// The services that a witness serves, beside `Kv.Status` and those of other crates. It has no keys
-/// and no map of the shards, so it would answer the rest wrongly.
+/// and no map of the shards, so it would answer the rest wrongly. It also passes on the requests of
+/// a data node that does not reach the leader.
 const AT_WITNESSES: &[&str] = &[
     "KvLogin",
     "KvPeer",
@@ -74,6 +76,14 @@ const AT_WITNESSES: &[&str] = &[
     "KvHealth",
     "KvMembers",
 ];
+
+/// The services through which a data node forwards the batches of its clients.
+const FORWARDING: &[&str] = &["moon.kv.Kv", "moon.kv.KvStream", "moon.kv.KvProgram"];
+
+/// `None` if the caller is a clerk, or a node before 0.3.0.
+pub(super) fn origin(cx: &CallContext) -> Option<Origin> {
+    Origin::parse(str::from_utf8(cx.metadata().get(ORIGIN)?).ok()?)
+}
 
 /// The first interceptor of the peer port. It counts and logs all refusals, also those of methods.
 pub(crate) struct Gate {
@@ -95,7 +105,9 @@ impl Gate {
         let service = call.service();
         let method = call.method();
         let needs_data = |name| !AT_WITNESSES.contains(&name) && (name, method) != ("Kv", "Status");
-        if self.is_witness && service.strip_prefix("moon.kv.").is_some_and(needs_data) {
+        let is_relayed =
+            || service == "moon.kv.KvScan" || FORWARDING.contains(&service) && origin(cx).is_some();
+        if self.is_witness && service.strip_prefix("moon.kv.").is_some_and(needs_data) && !is_relayed() {
             return Err(Status::not_executed(Code::Unavailable, kv_protocol::wire::ASK_A_DATA_NODE));
         }
         let claim = match identity(cx) {

@@ -13,8 +13,9 @@ use kv_protocol::wire::tag;
 use kv_store::redis;
 use kv_values::budget::Part;
 
+use super::gate::origin;
 use super::kv::KvService;
-use super::server::{options, origin};
+use super::server::options;
 use super::{gate, proto};
 
 /// Bytes of replies in one message.

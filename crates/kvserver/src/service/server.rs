@@ -17,13 +17,13 @@ use kv_protocol::command::{
     encode_answers_in_parts,
 };
 use kv_protocol::slots::FIRST_SHARD;
-use kv_protocol::wire::programs::ORIGIN;
 use kv_protocol::wire::proto::{ExecuteRequest, ExecuteResponse};
 use kv_protocol::wire::requests::Answer;
 use kv_protocol::wire::shards::SHARD;
 use kv_protocol::wire::tag;
 use kv_values::budget::Part;
 
+use super::gate::origin;
 use super::kv::KvService;
 use super::{DEFAULT_DEADLINE, gate, proto};
 
@@ -110,11 +110,6 @@ impl KvService {
         }
         answers
     }
-}
-
-/// `None` if the caller is a clerk, or a node before 0.3.0.
-pub(super) fn origin(cx: &CallContext) -> Option<Origin> {
-    Origin::parse(str::from_utf8(cx.metadata().get(ORIGIN)?).ok()?)
 }
 
 /// How the batch of a call is executed.

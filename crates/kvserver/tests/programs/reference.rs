@@ -91,7 +91,9 @@ fn help_sections(program: &str, words: &[&str], common: &[String]) -> String {
             || item.trim_start().starts_with('-') && common.iter().any(is_equal)
     };
     let own = Vec::from_iter(all.iter().filter(|item| !is_common(item)).map(String::as_str)).join("\n");
-    let own = own.trim_end().trim_end_matches("Options:").trim_end();
+    let own = Vec::from_iter(own.split("\n\n").map(|it| it.trim_matches('\n')).filter(|it| !it.is_empty()))
+        .join("\n\n");
+    let own = own.trim_end_matches("Options:").trim_end();
     let level = "#".repeat(words.len() + 1);
     let mut sections = format!("{level} {}\n\n```text\n{own}\n```\n\n", words.join(" "));
     // Commands are listed between the usage and the options.

@@ -97,9 +97,9 @@ fn fields_of_later_versions_are_passed_over_and_other_versions_refused() {
     longer.splice(17 + 26..17 + 26, [9, 9]);
     assert_eq!(Membership::decode(&longer).unwrap(), membership);
     let mut newer = bytes;
-    newer[0] = 3;
+    newer[0] = 4;
     let error = Membership::decode(&newer).unwrap_err().to_string();
-    assert!(error.contains("version 3"), "{error}");
+    assert!(error.contains("version 4"), "{error}");
 }
 
 #[test]

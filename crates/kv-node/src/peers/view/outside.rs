@@ -171,7 +171,7 @@ impl MemberView {
         known
     }
 
-    /// What node `id` reports. A data node is a way to the leader if requests reach it, too.
+    /// What node `id` reports. A member is a way to the leader if requests reach it, too.
     fn ask_for_report(&self, id: NodeId, address: &str, deadline: Instant) -> Option<Report> {
         let target = target_at(address)?;
         let answer = self.introduced(&target, deadline).ok()?;
@@ -182,9 +182,9 @@ impl MemberView {
             way: None,
             elsewhere: BTreeMap::new(),
         };
-        let forwards = report.get(id).is_some_and(|member| !member.is_witness());
+        let is_member = report.get(id).is_some();
         report.way =
-            Some(id).filter(|_| forwards && self.target(id).is_some_and(|used| used.contains(&target)));
+            Some(id).filter(|_| is_member && self.target(id).is_some_and(|used| used.contains(&target)));
         is_useful.then_some(report)
     }
 

@@ -181,6 +181,8 @@ fn try_row(nodes: &[Capped], client: &mut Connection, row: &requests::Row, write
         cmd("FUNCTION").arg("LOAD").arg("REPLACE").arg(LIBRARY).exec(client).unwrap();
         dump = cmd("FUNCTION").arg("DUMP").clone();
     }
+    // The fixture is copied after this cursor, so no reader waits.
+    let (cursor, _): (String, Vec<String>) = cmd("CHANGES").arg("$").query(client).unwrap();
     let writes = writers.contains(&row.name);
     let mut is_executed = false;
     let mut is_fresh = false;
@@ -197,7 +199,11 @@ fn try_row(nodes: &[Capped], client: &mut Connection, row: &requests::Row, write
         }
         let mut request = ::redis::Cmd::new();
         for word in words {
-            request.arg(if word == "payload" { dump.query(client).unwrap() } else { word.into_bytes() });
+            request.arg(match &*word {
+                "payload" => dump.query(client).unwrap(),
+                "earlier" => cursor.clone().into_bytes(),
+                _ => word.into_bytes(),
+            });
         }
         let is_error = attempt(nodes, &request.get_packed_command()).starts_with('-');
         is_executed |= !is_error;

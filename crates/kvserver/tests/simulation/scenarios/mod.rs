@@ -33,5 +33,6 @@ mod stalls;
 mod subscribers;
 mod verdicts;
 mod watches;
+mod witnesses;
 
 use crate::scenario::scenario;
