@@ -171,6 +171,8 @@ class Node:
             except (ConnectionRefusedError, ErrorReply) as error:
                 if self.process.poll() is not None or time.monotonic() > deadline:
                     sys.exit(f"a node does not start: {error}\n{self.log.read_text()}")
+            except OSError as error:
+                sys.exit(f"a node has closed its connection: {error}\n{self.log.read_text()}")
             time.sleep(0.2)
 
     def sleeps(self) -> int:
@@ -199,11 +201,16 @@ class Node:
         return sum(map(int, re.findall(rb"\ntotals: (\d+)", profile))), profile
 
 
+# A node under callgrind binds its ports seconds after they are chosen. Until this process ends, an abstract socket reserves each of them.
+RESERVATIONS: list[socket.socket] = []
+
+
 def free_ports(count: int) -> list[int]:
     """Returns ports below those that the kernel gives to outgoing connections."""
     ports: list[int] = []
     for port in random.sample(range(10_000, 12_000), 2000):
         try:
+            RESERVATIONS.append(socket.create_server(f"\0moon-bench-port-{port}", family=socket.AF_UNIX))
             socket.create_server(("127.0.0.1", port)).close()
         except OSError:
             continue
