@@ -372,13 +372,16 @@ pub(crate) enum MemberCommand {
         /// Add it as a witness, which votes and loads no data. It must run with nodeNwitness=on
         #[arg(long, conflicts_with_all = ["learner", "resp"])]
         witness: bool,
+        /// Also if the loss of a zone would then stop the cluster, or most voters are down
+        #[arg(long)]
+        force: bool,
     },
     /// Remove a node; a leader transfers its leadership first
     Remove {
         /// The node
         node: u64,
-        /// Also if the cluster loses its quorum, because most of the remaining voters are down, or
-        /// if a witness is left with one data voter
+        /// Also if most of the remaining voters are down, the loss of a zone would then stop the
+        /// cluster, or a witness is left with one data voter
         #[arg(long)]
         force: bool,
     },
@@ -398,6 +401,9 @@ pub(crate) enum MemberCommand {
         /// Its HTTP port, for the dashboard and metrics
         #[arg(long, value_name = "HOST:PORT", value_parser = address)]
         http: Option<String>,
+        /// Add the new node as `member add --force` does. Three voters in three zones need this
+        #[arg(long)]
+        force: bool,
     },
     /// Choose which node should lead: of the voters that have caught up, one of the highest
     /// priority does
@@ -412,13 +418,16 @@ pub(crate) enum MemberCommand {
     Promote {
         /// The node
         node: u64,
+        /// Also if the loss of a zone would then stop the cluster, or most voters are down
+        #[arg(long)]
+        force: bool,
     },
     /// Make a voter a learner, which receives the data and does not vote
     Demote {
         /// The node
         node: u64,
-        /// Also if the cluster loses its quorum, because most of the remaining voters are down, or
-        /// if a witness is left with one data voter
+        /// Also if most of the remaining voters are down, the loss of a zone would then stop the
+        /// cluster, or a witness is left with one data voter
         #[arg(long)]
         force: bool,
     },

@@ -27,7 +27,7 @@ pub(crate) fn run(session: &Session, action: &MemberCommand) -> Result<u8, CtlEr
     };
     let (change, entry, force) = match action {
         MemberCommand::List => return list(session, end),
-        MemberCommand::Add { node, rpc, resp, http, learner, witness } => {
+        MemberCommand::Add { node, rpc, resp, http, learner, witness, force } => {
             let resp = &resp.clone().or_else(|| witness.then(|| WITNESS.to_owned()));
             let is_to_vote = |member: &MemberEntry| member.id == *node && (member.votes || member.joins);
             if *learner && current_members(session).is_some_and(|members| members.iter().any(is_to_vote)) {
@@ -37,14 +37,14 @@ pub(crate) fn run(session: &Session, action: &MemberCommand) -> Result<u8, CtlEr
                 output.error("is_member", &message);
                 return Ok(FAILED);
             }
-            (MemberChange::Add, MemberEntry { votes: !learner, ..voter(*node, rpc, resp, http) }, false)
+            (MemberChange::Add, MemberEntry { votes: !learner, ..voter(*node, rpc, resp, http) }, *force)
         }
         MemberCommand::Replace { old, node, rpc, .. } if old == node => {
             return Err(CtlError::Usage(format!(
                 "node {node} cannot replace itself. To give it a new address: kvctl member add {node} {rpc}"
             )));
         }
-        MemberCommand::Replace { old, node, rpc, resp, http } => {
+        MemberCommand::Replace { old, node, rpc, resp, http, force } => {
             let members = clerk.run(Clerk::members)?;
             if !is_member(session, &members, *old) {
                 output.error("no_member", &format!("node {old} is no member, so nothing can take its place"));
@@ -61,7 +61,7 @@ pub(crate) fn run(session: &Session, action: &MemberCommand) -> Result<u8, CtlEr
             }
             let is_witness = members.iter().any(|member| member.id == *old && member.is_witness());
             let resp = &resp.clone().or_else(|| is_witness.then(|| WITNESS.to_owned()));
-            if !change_member(session, MemberChange::Add, voter(*node, rpc, resp, http), false, end)? {
+            if !change_member(session, MemberChange::Add, voter(*node, rpc, resp, http), *force, end)? {
                 return Ok(FAILED);
             }
             (MemberChange::Remove, named(*old), false)
@@ -78,7 +78,7 @@ pub(crate) fn run(session: &Session, action: &MemberCommand) -> Result<u8, CtlEr
             let entry = MemberEntry { priority: (*priority).into(), ..named(*node) };
             (MemberChange::Prioritize, entry, false)
         }
-        MemberCommand::Promote { node } => (MemberChange::Promote, named(*node), false),
+        MemberCommand::Promote { node, force } => (MemberChange::Promote, named(*node), *force),
         MemberCommand::Demote { node, force } => (MemberChange::Demote, named(*node), *force),
     };
     let id = if let MemberCommand::Replace { node, .. } = action { *node } else { entry.id };

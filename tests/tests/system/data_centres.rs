@@ -74,6 +74,41 @@ fn local_reads_see_own_writes_and_end_at_their_bound() {
     assert_eq!(call(&mut patient, "GET count"), count);
 }
 
+/// Returns all output of `kvctl`.
+fn kvctl(cluster: &Cluster, arguments: &[&str]) -> String {
+    let mut command = std::process::Command::new(cluster.command(0).get_program());
+    let endpoint = cluster.addresses(0).rpc.to_string();
+    let output = command.args(["ctl", "-e", &endpoint]).args(arguments).output().unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+#[test]
+fn a_fourth_voter_in_three_zones_needs_force() {
+    let zones = ["a", "b", "c", "c"].into_iter().enumerate();
+    let mut cluster = Cluster::start(
+        &zones.fold(Options::nodes(4), |all, (node, zone)| all.set(&format!("node{node}zone"), zone)),
+    );
+    cluster.wait_until_ready();
+    let member = |words: &str| {
+        kvctl(&cluster, &format!("member {words} --timeout-ms 30000").split(' ').collect::<Vec<_>>())
+    };
+    let wait_for_zones = |spare: &str| {
+        let text = format!("one of these zones may fail: {spare}");
+        wait_until(&text, TIMEOUT, || kvctl(&cluster, &["status"]).contains(&text));
+    };
+    let address = cluster.addresses(3).rpc;
+    for change in ["promote 3".to_owned(), format!("add 3 {address}"), format!("replace 2 3 {address}")] {
+        wait_for_zones("a, b; these zones must not fail: c");
+        member("demote 3");
+        wait_for_zones("a, b, c");
+        let refusal = member(&change);
+        assert!(refusal.contains("survives the loss of the zone c now"), "{change}: {refusal}");
+        assert_eq!(member(&format!("{change} --force")), "OK\n", "{change}");
+    }
+    wait_for_zones("a, b, c");
+    assert!(member("remove 2").contains("node 2 is no member"));
+}
+
 #[test]
 fn the_preferred_zone_leads_and_its_loss_under_load_loses_no_write() {
     let zones = ["a", "a", "b", "b", "c"].into_iter().enumerate();
@@ -81,12 +116,6 @@ fn the_preferred_zone_leads_and_its_loss_under_load_loses_no_write() {
         zones.fold(Options::nodes(5), |all, (node, zone)| all.set(&format!("node{node}zone"), zone));
     let mut cluster = Cluster::start(&options.set("preferred_zone", "b").set("request_timeout_ms", 30_000));
     wait_until("a leader in the zone b", TIMEOUT, || matches!(cluster.leader(), Some(2 | 3)));
-    let kvctl = |cluster: &Cluster, arguments: &[&str]| {
-        let mut command = std::process::Command::new(cluster.command(0).get_program());
-        let endpoint = cluster.addresses(0).rpc.to_string();
-        let output = command.args(["ctl", "-e", &endpoint]).args(arguments).output().unwrap();
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
-    };
     wait_until("all zones", TIMEOUT, || {
         kvctl(&cluster, &["status"]).contains("2 voters may fail; one of these zones may fail: a, b, c")
     });
