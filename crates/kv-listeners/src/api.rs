@@ -69,7 +69,7 @@ pub trait Execute {
     /// rights.
     ///
     /// # Errors
-    /// The nodes that do not.
+    /// Fails while a node does not check their rights, and names that node.
     fn keeps_users(&self) -> Result<(), Error>;
 
     /// Whether requests are sent on to the leader. If not, clients are sent there.
@@ -91,7 +91,7 @@ pub trait Execute {
     /// with the data: the caller then changes its own.
     ///
     /// # Errors
-    /// As a write.
+    /// Fails for the same reasons as a write.
     fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error>;
 
     /// Why no command can be queued for a transaction now. Others may take another way.
@@ -138,7 +138,7 @@ pub trait Status {
     /// Whether the node can serve clients now; if not, why.
     ///
     /// # Errors
-    /// The reason, for people.
+    /// Returns the reason as text for people.
     fn ready(&self) -> Result<(), String>;
 }
 
@@ -232,7 +232,7 @@ pub trait Cluster: Send + Sync {
     /// Refuses a client whose replies come from the entries that this node applies.
     ///
     /// # Errors
-    /// The node [loads for long](kv_node::group::Group::loads_for_long).
+    /// Fails while the node is in a [long load](kv_node::group::Group::loads_for_long).
     fn check_loaded(&self) -> Result<(), Error>;
 
     /// Whether commands on keys get `LOADING`: this node loads and no other serves them, or its
@@ -273,7 +273,7 @@ pub trait Cluster: Send + Sync {
     /// Makes another member the leader.
     ///
     /// # Errors
-    /// The reason, for people.
+    /// Returns the reason as text for people.
     fn move_leadership(&self, to: u64, deadline: Instant) -> Result<(), String>;
 
     /// Whether another member reports a shard that this node has yet to learn of. Only a node that

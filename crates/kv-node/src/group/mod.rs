@@ -263,7 +263,7 @@ impl Group {
     /// Returns the applied state, for a read of the keys of clients.
     ///
     /// # Errors
-    /// The node installs a snapshot.
+    /// Fails while the node installs a snapshot.
     pub(crate) fn keys(&self) -> Result<View, Error> {
         self.store.keys().ok_or(Error::refused(Refusal::Starting))
     }

@@ -100,13 +100,13 @@ pub(crate) use shared::copy_between;
 /// Time for one command between shards, with its retries. It covers an election.
 const CALL_TIME: Duration = Duration::from_secs(5);
 
-/// Pause before such a retry.
+/// The pause before a command between shards is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
 /// How long a request waits for a shard whose answer is optional.
 const OPTIONAL_TIME: Duration = Duration::from_millis(500);
 
-/// Most bytes of effects in one word.
+/// Effects travel between shards as arguments of a command. Each has at most this many bytes.
 const WORD_BYTES: usize = 1 << 20;
 
 /// The connection to the leaders of all shards. It is a trait so that tests can lose and repeat

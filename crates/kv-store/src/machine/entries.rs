@@ -370,7 +370,7 @@ fn replay_bytes<'a>(allocated: usize, entry: impl FnOnce() -> &'a [u8]) -> u64 {
     allocated.saturating_sub(ORDINARY_BYTES + ORDINARY_FACTOR * entry().len()) as u64
 }
 
-/// Returns a command as a run.
+/// Returns a run of log entries that has only this command.
 pub(super) fn alone(id: EntryId, command: Bytes) -> Run {
     core::Entry { id, kind: EntryKind::Command, data: command }.into()
 }

@@ -23,7 +23,7 @@ pub(super) struct Extent {
     pub(super) bytes: usize,
 }
 
-/// What becomes of a result.
+/// Whether a command returns its result, or stores it in a key.
 #[derive(Clone, Copy)]
 pub(super) enum Output {
     Reply,

@@ -277,7 +277,7 @@ impl<'a> Words<'a> {
         parse_integer(self.0[index]).ok_or(NOT_AN_INTEGER)
     }
 
-    /// A word for an error message.
+    /// Returns an argument as text for an error message.
     pub(crate) fn text(self, index: usize) -> Cow<'a, str> {
         String::from_utf8_lossy(self.0[index])
     }

@@ -28,13 +28,13 @@ use super::{Local, Result, Words, WriteBatch, syntax};
 /// What executes a command.
 #[derive(Clone, Copy)]
 pub enum Run {
-    /// The leader, on a write batch that the function cannot change.
+    /// The leader executes it, on a write batch that the function cannot change.
     Read(fn(&WriteBatch<'_>, Words<'_>) -> Result),
-    /// The leader.
+    /// The leader executes it, and logs its effects.
     Write(fn(&mut WriteBatch<'_>, Words<'_>) -> Result),
-    /// Any node: the reply follows from the words.
+    /// Any node executes it, because the reply depends only on the arguments.
     Plain(fn(Words<'_>) -> Result),
-    /// The connection, see `resp/local/`.
+    /// The connection executes it, with the code in `resp/local/`.
     Local(Local),
     /// `WATCH`: the connection keeps the revisions that the leader reads.
     Watch,
@@ -133,7 +133,7 @@ pub(super) fn family(
         .collect()
 }
 
-/// The parts of a row.
+/// These methods build a row of the table of commands.
 impl Spec {
     fn with(mut self, change: impl FnOnce(&mut Signature)) -> Spec {
         change(&mut self.signature);
@@ -225,7 +225,7 @@ impl Spec {
     }
 }
 
-/// What follows from a row.
+/// These methods derive the properties of a command from its row.
 impl Spec {
     /// Returns the error that it gets in a transaction, if it cannot be part of one.
     pub fn refusal_in_multi(&self) -> Option<&'static str> {

@@ -246,7 +246,7 @@ impl<S: StateMachine> Replica<S> {
     /// and does not yield.
     ///
     /// # Errors
-    /// A read may always be retried.
+    /// After any error, it is safe to try the read again.
     pub fn read_barrier(&self, deadline: Instant) -> Result<Index, ReadError> {
         if self.forwards && !self.is_witness() {
             self.read_anywhere(deadline)

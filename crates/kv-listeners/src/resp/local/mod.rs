@@ -79,7 +79,7 @@ impl Client {
 pub(super) enum Replies {
     #[default]
     Sent,
-    /// Until the client wants them again.
+    /// All replies are dropped until `CLIENT REPLY ON`.
     Dropped,
     /// The reply to the next request is dropped.
     DroppedAfterThis,
@@ -124,7 +124,7 @@ pub(super) struct Session {
     pub(super) is_read_only: bool,
     /// The client is shown the commands of others.
     pub(super) is_monitor: bool,
-    /// It has at least one subscription.
+    /// The client has at least one subscription.
     pub(super) is_subscribed: bool,
     /// The memory of its subscriptions.
     pub(super) subscription_bytes: usize,
@@ -134,7 +134,7 @@ pub(super) struct Session {
     has_ever_opted: bool,
     /// The command in progress is part of `EXEC`, and must not wait.
     is_in_exec: bool,
-    /// There since MULTI, until EXEC or DISCARD.
+    /// The open transaction. MULTI begins it, and EXEC or DISCARD ends it.
     transaction: Option<transaction::Transaction>,
     /// Keys that must not have changed when EXEC comes.
     pub(super) watched: transaction::Watching,

@@ -36,7 +36,7 @@ pub(super) struct Follower {
     pub(super) take_over: Option<TakeOver>,
 }
 
-/// When to acknowledge.
+/// When a follower acknowledges what its leader has sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Answer {
     NotDue,
