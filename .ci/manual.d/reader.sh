@@ -13,6 +13,8 @@ declare -A real=()        # what replaces an example in commands, such as the ti
 
 mount -t tmpfs -o mode=755 tmpfs /run && ip link set lo up || exit 1
 mkdir -p "$work/home/target/release" "$work/machines"
+# The package gets its notices from Cargo.
+export CARGO_HOME=${CARGO_HOME:-$HOME/.cargo} RUSTUP_HOME=${RUSTUP_HOME:-$HOME/.rustup}
 export HOME=$work/home
 cd "$HOME" || exit 1
 ln -s "$server" target/release/kvserver
