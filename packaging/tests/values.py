@@ -49,6 +49,12 @@ class Values(unittest.TestCase):
         self.assertIn("\nmax_memory=100000000\n", config("config.max_memory=100000000"))
         self.assertNotIn("max_memory", config("config.memory_budget=300MiB"))
 
+    def test_the_notes_warn_of_small_volumes(self) -> None:
+        command = ["helm", "install", "shop", "packaging/helm/moon", "--dry-run=client"]
+        for values, warns in (("", False), ("resources.limits.memory=4Gi", True), ("resources.limits.memory=4Gi,persistence.size=10Gi", False)):
+            notes = subprocess.run([*command, f"--set={values}"], capture_output=True, text=True, check=True).stdout
+            self.assertEqual("needs volumes of 9516Mi" in notes, warns, values)
+
     def test_dangerous_values_are_refused_with_advice(self) -> None:
         for values, advice in (
             ("replicaCount=2", "Set architecture"),

@@ -60,8 +60,13 @@ node{{ $id }}listen=0.0.0.0
 {{- end }}
 
 {{- define "moon.limitMiB" -}}
-{{- $limit := include "moon.configValue" .Values.resources.limits.memory }}
+{{- include "moon.mebibytes" .Values.resources.limits.memory }}
+{{- end }}
+
+{{/* Converts a quantity of Kubernetes. */}}
+{{- define "moon.mebibytes" -}}
+{{- $quantity := include "moon.configValue" . }}
 {{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
-{{- $number := regexFind "^[0-9.]+" $limit }}
-{{- div (mulf $number (get $units (trimPrefix $number $limit)) | int64) 1048576 }}
+{{- $number := regexFind "^[0-9.]+" $quantity }}
+{{- div (mulf $number (get $units (trimPrefix $number $quantity)) | int64) 1048576 }}
 {{- end }}
