@@ -134,6 +134,7 @@ impl<'a> Probe<'a> {
         };
         if is_answered {
             self.answered = trace::now();
+            self.run.note_answer(self.machine.shard);
         }
         Some(is_answered)
     }
