@@ -134,7 +134,6 @@ impl<'a> Probe<'a> {
         };
         if is_answered {
             self.answered = trace::now();
-            self.run.note_answer(self.machine.shard);
         }
         Some(is_answered)
     }

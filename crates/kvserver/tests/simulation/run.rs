@@ -61,8 +61,6 @@ pub(crate) struct Run {
     /// Whether the history of a node has room for all changes of the run.
     pub(crate) keeps_history: bool,
     pub(crate) victims: Victims,
-    /// When a node has answered a write of `progress`, with the shard of that node.
-    answers: Spin<Vec<(Duration, usize)>>,
     is_silent: Spin<bool>,
     ended: Spin<Option<Duration>>,
 }
@@ -71,19 +69,6 @@ impl Run {
     /// Whether clients are to go on. After that the cluster is healthy, and stays so.
     pub(crate) fn is_on(&self) -> bool {
         self.ended().is_none()
-    }
-
-    pub(crate) fn note_answer(&self, shard: usize) {
-        self.answers.lock(|answers| answers.push((trace::now(), shard)));
-    }
-
-    /// Returns when each shard had answered a write after `moment`. Until then, a stalled leader
-    /// may not have executed the requests that it had at that moment.
-    pub(crate) fn answered_after(&self, moment: Duration) -> Duration {
-        self.answers.lock(|answers| {
-            let first = |shard| answers.iter().find(|answer| answer.0 > moment && answer.1 == shard);
-            (0..self.cluster.layout.shards).filter_map(first).map(|answer| answer.0).fold(moment, Ord::max)
-        })
     }
 
     /// The deadline of a request, as the manual states it.
@@ -232,7 +217,6 @@ fn start(seed: u64, archives: bool, size: Size) -> Run {
         has_strict_ports,
         keeps_history: history == "16MiB",
         victims: Victims::default(),
-        answers: Spin::default(),
         is_silent: Spin::default(),
         ended: Spin::default(),
     }

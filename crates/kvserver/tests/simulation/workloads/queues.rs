@@ -1,9 +1,8 @@
 //! Job queues with each kind of blocking command, and consumers that wait, time out or leave.
 //!
 //! Each pushed job is delivered once, or still stored. It may be lost only if a consumer was
-//! waiting when it was pushed, and the node of that consumer has died without a reply. That node
-//! ran at the push, or its last request may still have been at the leader. When the cluster is
-//! healthy, no consumer keeps waiting beside a job.
+//! waiting when it was pushed, and the node of that consumer, which ran then, has died without a
+//! reply. When the cluster is healthy, no consumer keeps waiting beside a job.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -194,7 +193,7 @@ impl Queue<'_> {
         let jobs = self.jobs.lock(std::mem::take);
         // Each of these explains the loss of one job that was pushed until then.
         let mut deaths: Vec<Duration> =
-            self.broken.lock(|broken| broken.iter().filter_map(|wait| wait.death(self.run)).collect());
+            self.broken.lock(|broken| broken.iter().filter_map(BrokenWait::death).collect());
         deaths.sort_unstable();
         // The jobs of the last consumers may be on their way back.
         within(PUSH_TIME, || {
@@ -227,12 +226,8 @@ impl Queue<'_> {
 
 impl BrokenWait {
     /// If the client or its node has died while a reply may have been on its way: the last moment
-    /// at which it could take a job.
-    fn death(&self, run: &Run) -> Option<Duration> {
-        match self.life.died() {
-            _ if self.was_replying => Some(self.ended),
-            Some(died) if died <= self.ended => Some(run.answered_after(died)),
-            died => died.map(|_| self.ended),
-        }
+    /// at which both were there.
+    fn death(&self) -> Option<Duration> {
+        if self.was_replying { Some(self.ended) } else { self.life.died().map(|died| died.min(self.ended)) }
     }
 }
