@@ -93,6 +93,28 @@ fn hosts_exit_on_several_threads_at_once_and_the_program_can_still_exit() {
 }
 
 #[test]
+fn hosts_exit_while_other_data_has_the_address_of_errno() {
+    use std::sync::atomic::{AtomicPtr, Ordering};
+
+    static COPY: AtomicPtr<i32> = AtomicPtr::new(std::ptr::null_mut());
+    assert_exits(7, "", || {
+        // SAFETY: the call has no condition.
+        let errno = || unsafe { libc::__errno_location() };
+        let exits = move || {
+            COPY.store(errno(), Ordering::Relaxed);
+            exit(0)
+        };
+        Sim::new(1).run(|| {
+            for _ in 0..2 {
+                assert!(Host::new("one").spawn(exits).join().is_err());
+                assert_eq!(COPY.load(Ordering::Relaxed), errno());
+            }
+        });
+        exit(7);
+    });
+}
+
+#[test]
 fn an_exit_outside_a_host_fails_the_run() {
     if !alone() {
         return;

@@ -2,8 +2,9 @@
 //!
 //! `std` lets only one thread exit. It stores the address of that thread's `errno` in a static. At
 //! the next `exit`, or when `main` returns, the same thread aborts, and any other one calls `pause`
-//! for ever. The static has no public name. It is found by its value, in the data of the object
-//! that has `std`.
+//! for ever. The static has no public name, so it is found by its symbol. Without one, it is found
+//! by its value, in the data of the object that has `std`. That fails if other data has a copy of
+//! the value, as the padding in the cache for backtraces may.
 //!
 //! `std` also takes the stack for signals from the calling thread, once.
 
@@ -13,6 +14,7 @@ use std::{ptr, slice};
 
 use libc::{c_int, c_void};
 
+use crate::engine::fiber::thread_locals::exiting_thread;
 use crate::engine::stack::overflow;
 use crate::sys;
 
@@ -25,10 +27,8 @@ pub(super) fn undo() {
     // SAFETY: the call has no condition.
     let mark = unsafe { libc::__errno_location() }.addr();
     // A direct call of libc's `exit` leaves no mark.
-    let Some(address) = Some(FOUND.load(Ordering::Relaxed)).filter(|&it| it != 0).or_else(|| find(mark))
-    else {
-        return;
-    };
+    let known = Some(FOUND.load(Ordering::Relaxed)).filter(|&it| it != 0);
+    let Some(address) = known.or_else(exiting_thread).or_else(|| find(mark)) else { return };
     FOUND.store(address, Ordering::Relaxed);
     // SAFETY: an `AtomicPtr` of `std`, which lives for ever.
     let exiting = unsafe { AtomicUsize::from_ptr(ptr::with_exposed_provenance_mut(address)) };

@@ -92,7 +92,7 @@ pub(crate) use handle::{
 };
 #[cfg(feature = "sim-std")]
 pub(crate) use handle::{begin_thread, can_begin_thread};
-pub(crate) use landmarks::Function;
+pub(crate) use landmarks::{Function, exiting_thread};
 use node::Node;
 pub(crate) use node::queue_lock_functions;
 use rayon::Rayon;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::{ptr, slice};
 
 use super::channel::{MODEL_PATH, Numbers};
-use super::functions::functions;
+use super::functions::{addresses, functions};
 use super::node::QUEUE_LOCK;
 use super::{
     CHANNELS, CRATES, FLAGS, HANDLE, KNOWN, Map, NODES, NUMBER, Node, Range, Rayon, THREAD_ID,
@@ -91,9 +91,9 @@ pub(super) fn module_of(anchor: usize) -> Result<Module, ThreadLocalsError> {
 }
 
 impl Module {
-    /// The addresses of the functions whose symbols contain `part`, if the symbols can be read.
-    pub(super) fn functions(&self, part: &[u8]) -> Option<Vec<std::ops::Range<usize>>> {
-        functions(&SymbolTable::open(&self.path).ok()??, part, self.base).ok()
+    /// The addresses of the symbols of the type `wanted` that contain `part`, if they can be read.
+    pub(super) fn addresses(&self, wanted: u8, part: &[u8]) -> Option<Vec<std::ops::Range<usize>>> {
+        addresses(&SymbolTable::open(&self.path).ok()??, wanted, part, self.base).ok()
     }
 
     /// Where the thread-locals on the list are.

@@ -1,4 +1,4 @@
-//! Where functions of a library are in the running program, by their symbols.
+//! Where functions and statics of a library are in the running program, by their symbols.
 
 use std::ffi::c_void;
 use std::io;
@@ -7,7 +7,8 @@ use std::os::unix::fs::FileExt;
 
 use super::elf::{SymbolTable, number};
 
-const FUNCTION_TYPE: u8 = 2;
+pub(super) const STATIC_TYPE: u8 = 1;
+pub(super) const FUNCTION_TYPE: u8 = 2;
 /// The bytes of names that are read at a time.
 const PIECE_BYTES: usize = 1 << 20;
 /// The part is not further from the beginning of a name.
@@ -16,10 +17,20 @@ const MOST_BYTES_BEFORE: usize = 1024;
 /// The addresses of the functions whose symbols contain `part`. `base` is the difference
 /// between addresses in memory and in the file.
 pub(super) fn functions(table: &SymbolTable, part: &[u8], base: usize) -> io::Result<Vec<Range<usize>>> {
+    addresses(table, FUNCTION_TYPE, part, base)
+}
+
+/// As [`functions`], for symbols of the type `wanted`.
+pub(super) fn addresses(
+    table: &SymbolTable,
+    wanted: u8,
+    part: &[u8],
+    base: usize,
+) -> io::Result<Vec<Range<usize>>> {
     let names = names_with(table, part)?;
     let (Some(&first), Some(&last)) = (names.first(), names.last()) else { return Ok(Vec::new()) };
     let mut found = Vec::new();
-    table.for_each(FUNCTION_TYPE, |symbol| {
+    table.for_each(wanted, |symbol| {
         // This runs for each function of the program, at each start, also without optimisation.
         let name = u32::from_le_bytes([symbol[0], symbol[1], symbol[2], symbol[3]]) as u64;
         if first <= name && name <= last && names.binary_search(&name).is_ok() {

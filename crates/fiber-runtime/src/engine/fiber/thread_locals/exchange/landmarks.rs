@@ -1,9 +1,11 @@
-//! Finds the functions by whose frames a simulation recognises what a fiber is doing.
+//! Finds the functions by whose frames a simulation recognises what a fiber is doing, and the
+//! static in which `std` notes an exit.
 
 use std::ops::{Deref, Range};
 use std::ptr;
 use std::sync::OnceLock;
 
+use super::functions::{FUNCTION_TYPE, STATIC_TYPE};
 use super::{ANCHOR, elf};
 use crate::engine::fiber::plain_calls::disabled;
 
@@ -32,9 +34,7 @@ impl Function {
         static FOUND: [OnceLock<Addresses>; 5] = [const { OnceLock::new() }; 5];
 
         let find = || {
-            let module = elf::module_of(ANCHOR.with(|anchor| ptr::from_ref(anchor).addr()));
-            let mut found =
-                module.ok().and_then(|it| it.functions(self.part_of_symbol())).unwrap_or_default();
+            let mut found = symbols(FUNCTION_TYPE, self.part_of_symbol());
             found.sort_unstable_by_key(|function| function.start);
             Addresses(found)
         };
@@ -50,6 +50,20 @@ impl Function {
             Function::OnceCell => b"18initialize_or_wait",
         }
     }
+}
+
+/// Returns the address of the static in which `std` notes the thread that exits, if the program has
+/// its symbol.
+pub(crate) fn exiting_thread() -> Option<usize> {
+    match &disabled(|| symbols(STATIC_TYPE, b"18unique_thread_exit17EXITING_THREAD_ID"))[..] {
+        [only] if only.len() == size_of::<usize>() => Some(only.start),
+        _ => None,
+    }
+}
+
+fn symbols(wanted: u8, part: &[u8]) -> Vec<Range<usize>> {
+    let module = elf::module_of(ANCHOR.with(|anchor| ptr::from_ref(anchor).addr()));
+    module.ok().and_then(|it| it.addresses(wanted, part)).unwrap_or_default()
 }
 
 impl Addresses {
