@@ -361,6 +361,11 @@ impl BlockingRequest {
             Purpose::GiveBack(reply) => (GIVE_BACK, reply.clone()),
             _ => (AWAIT, self.since.map_or(Bytes::from_static(b"0"), number)),
         };
+        tracing::debug!(
+            target: "kvserver::resp::push::request",
+            request_id = self.number,
+            "a blocking command is sent to the leader"
+        );
         let mut words = Vec::with_capacity(4 + self.call.words.len());
         words.extend([name.into(), id, request_id, argument]);
         words.extend_from_slice(&self.call.words);

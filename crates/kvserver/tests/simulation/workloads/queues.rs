@@ -2,7 +2,8 @@
 //!
 //! Each pushed job is delivered once, or still stored. It may be lost only if a consumer was
 //! waiting when it was pushed, and the node of that consumer, which ran then, has died without a
-//! reply. When the cluster is healthy, no consumer keeps waiting beside a job.
+//! reply. If the leader has answered a request of that node after its death, the node counts as
+//! running until then. When the cluster is healthy, no consumer keeps waiting beside a job.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use super::session::{Outcome, Session, ask_healthy, connect};
 use super::{POLL, PUSH_TIME};
 use crate::client::{Client, Silence, Value};
 use crate::draw::{below, millis, one_in, pause, pick};
-use crate::machine::Life;
+use crate::machine::{Life, Machine};
 use crate::run::{Run, TAGS};
 use crate::simulate::{concurrently, within};
 use crate::trace;
@@ -70,7 +71,9 @@ struct Job {
 
 /// A blocking command that has had no complete reply.
 struct BrokenWait {
+    began: Duration,
     ended: Duration,
+    machine: Arc<Machine>,
     life: Arc<Life>,
     /// The consumer has left in the middle of its reply.
     was_replying: bool,
@@ -175,6 +178,7 @@ impl Queue<'_> {
 
     /// Waits for a reply, and leaves after `stay`.
     fn wait(&self, client: &mut Client, stay: Option<Duration>) -> Option<Value> {
+        let began = trace::now();
         loop {
             match client.receive(stay.unwrap_or(POLL)) {
                 Ok(reply) => return Some(reply),
@@ -182,8 +186,13 @@ impl Queue<'_> {
                 Err(Silence::TimedOut) if !self.is_drained() => continue,
                 Err(_) => {}
             }
-            let life = Arc::clone(&client.life);
-            let wait = BrokenWait { ended: trace::now(), life, was_replying: client.has_partial_value() };
+            let wait = BrokenWait {
+                began,
+                ended: trace::now(),
+                machine: Arc::clone(&client.machine),
+                life: Arc::clone(&client.life),
+                was_replying: client.has_partial_value(),
+            };
             self.broken.lock(|broken| broken.push(wait));
             return None;
         }
@@ -226,8 +235,13 @@ impl Queue<'_> {
 
 impl BrokenWait {
     /// If the client or its node has died while a reply may have been on its way: the last moment
-    /// at which both were there.
+    /// at which both were there, or at which the leader has answered the dead node's request.
     fn death(&self) -> Option<Duration> {
-        if self.was_replying { Some(self.ended) } else { self.life.died().map(|died| died.min(self.ended)) }
+        if self.was_replying {
+            return Some(self.ended);
+        }
+        let died = self.life.died()?;
+        let answered = trace::last_answer(&self.machine.host, self.began..=died.min(self.ended));
+        answered.filter(|answered| *answered > died).or(Some(died.min(self.ended)))
     }
 }
