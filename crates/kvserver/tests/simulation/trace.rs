@@ -7,7 +7,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
-use std::ops::RangeInclusive;
 use std::sync::Once;
 use std::time::{Duration, Instant};
 
@@ -29,17 +28,8 @@ pub(crate) struct Trace {
     pub(crate) counts: BTreeMap<String, u64>,
 }
 
-/// The last request of a node for a blocking command.
-struct Request {
-    host: String,
-    sent: Duration,
-    /// When the leader has answered it, instead of letting its client wait.
-    answered: Option<Duration>,
-}
-
 thread_local! {
     static TRACE: RefCell<Trace> = RefCell::default();
-    static REQUESTS: RefCell<BTreeMap<String, Request>> = RefCell::default();
     static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
@@ -62,7 +52,6 @@ pub(crate) fn start_clock() {
 
 pub(crate) fn end(sim: &Sim) -> Trace {
     note_received(&sim.trace_hash().to_le_bytes());
-    REQUESTS.take();
     TRACE.take()
 }
 
@@ -74,27 +63,6 @@ pub(crate) fn now() -> Duration {
 /// How often this run has logged a message that begins with `start`.
 pub(crate) fn count(start: &str) -> u64 {
     TRACE.with_borrow(|trace| trace.count(start))
-}
-
-/// When the leader has last answered a blocking command at a request that `host` has `sent`.
-pub(crate) fn last_answer(host: &Host, sent: RangeInclusive<Duration>) -> Option<Duration> {
-    REQUESTS.with_borrow(|requests| {
-        let is_meant = |request: &&Request| request.host == host.name() && sent.contains(&request.sent);
-        requests.values().filter(is_meant).filter_map(|request| request.answered).max()
-    })
-}
-
-fn note_request(message: &str, id: String) {
-    REQUESTS.with_borrow_mut(|requests| match message {
-        "a blocking command is sent to the leader" => {
-            let host = Host::current().expect("a node runs on a host").name().to_owned();
-            requests.insert(id, Request { host, sent: now(), answered: None });
-        }
-        "a blocking command is answered at its request" => {
-            requests.entry(id).and_modify(|request| request.answered = Some(now()));
-        }
-        _ => {}
-    });
 }
 
 pub(crate) fn note_received(bytes: &[u8]) {
@@ -116,17 +84,11 @@ impl<S: Subscriber> Layer<S> for Recorder {
         let is_printed = *event.metadata().level() <= self.printed;
         let mut message = String::new();
         let mut fields = String::new();
-        let mut request_id = None;
         event.record(&mut |field: &Field, value: &dyn fmt::Debug| match field.name() {
             "message" => message = format!("{value:?}"),
-            "request_id" => request_id = Some(format!("{value:?}")),
             name if is_printed => write!(fields, " {name}={value:?}").unwrap(),
             _ => {}
         });
-        if let Some(id) = request_id {
-            write!(fields, " request_id={id}").unwrap();
-            note_request(&message, id);
-        }
         if is_printed {
             let host = Host::current().map_or("-".to_owned(), |host| host.name().to_owned());
             println!("{:10.6} {host:5} {message}{fields:.400}", now().as_secs_f64());
