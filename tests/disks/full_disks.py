@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import os
 import shutil
+import signal
 import sys
 import tempfile
 from collections.abc import Callable
@@ -41,7 +43,11 @@ def check(program: Path, folder: Path, kind: str, options: list[str], fill: Call
             assert node.call("MSET", "a", "1", "b", "2", "c", "3") == b"+OK"
             wait("the ballast", (place / "data/node-0/ballast").exists)
             (place / "other").mkdir()
+            # A node that meets the full disk releases its ballast, which the other program must not get.
+            node.process.send_signal(signal.SIGSTOP)
+            os.waitpid(node.process.pid, os.WUNTRACED)
             fill(place / "other")
+            node.process.send_signal(signal.SIGCONT)
             wait("a refusal", lambda: b"is full" in node.call("SET", "d", "4"))
             assert node.call("DEL", "a") == b":1"
         with node:
