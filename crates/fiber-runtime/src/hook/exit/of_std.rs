@@ -2,12 +2,13 @@
 //!
 //! `std` lets only one thread exit. It stores the address of that thread's `errno` in a static. At
 //! the next `exit`, or when `main` returns, the same thread aborts, and any other one calls `pause`
-//! for ever. The static has no public name, so it is found by its symbol. Without one, it is found
-//! by its value, in the data of the object that has `std`. That fails if other data has a copy of
-//! the value, as the padding in the cache for backtraces may.
+//! for ever. The static has no public name. It is found by its value, in the data of the object
+//! that has `std`. Other data may have a copy of the value, such as the padding in the cache for
+//! backtraces, so the static's symbol must agree if the program has symbols.
 //!
 //! `std` also takes the stack for signals from the calling thread, once.
 
+use std::cell::LazyCell;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{ptr, slice};
@@ -26,9 +27,9 @@ pub(super) fn undo() {
     overflow::restore_alternate_stack();
     // SAFETY: the call has no condition.
     let mark = unsafe { libc::__errno_location() }.addr();
-    // A direct call of libc's `exit` leaves no mark.
     let known = Some(FOUND.load(Ordering::Relaxed)).filter(|&it| it != 0);
-    let Some(address) = known.or_else(exiting_thread).or_else(|| find(mark)) else { return };
+    // A direct call of libc's `exit` leaves no mark.
+    let Some(address) = known.or_else(|| find(mark)) else { return };
     FOUND.store(address, Ordering::Relaxed);
     // SAFETY: an `AtomicPtr` of `std`, which lives for ever.
     let exiting = unsafe { AtomicUsize::from_ptr(ptr::with_exposed_provenance_mut(address)) };
@@ -51,7 +52,8 @@ fn address_of_exit() -> usize {
     (std::process::exit as *const ()).addr()
 }
 
-/// Returns the address of the only word of the data that has the value `mark`.
+/// Returns the address of the only word of the data that has the value `mark`, and may be the
+/// static.
 fn find(mark: usize) -> Option<usize> {
     const WORD: usize = size_of::<usize>();
 
@@ -61,7 +63,10 @@ fn find(mark: usize) -> Option<usize> {
     let words =
         data.iter().flat_map(|it| (it.start.next_multiple_of(WORD)..it.end / WORD * WORD).step_by(WORD));
     // SAFETY: aligned words of an object that stays loaded as long as this code can run.
-    let mut found = words.filter(|&address| unsafe { sys::peek(address) } == mark);
+    let marked = words.filter(|&address| unsafe { sys::peek(address) } == mark);
+    // The symbol alone is not safe to use: the file of a shared object may have been replaced.
+    let named = LazyCell::new(exiting_thread);
+    let mut found = marked.filter(|&address| named.is_none_or(|named| named == address));
     found.next().filter(|_| found.next().is_none())
 }
 
