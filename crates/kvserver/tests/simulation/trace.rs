@@ -6,7 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::sync::Once;
 use std::time::{Duration, Instant};
 
@@ -28,8 +28,18 @@ pub(crate) struct Trace {
     pub(crate) counts: BTreeMap<String, u64>,
 }
 
+/// A log message about the request of a blocking command.
+#[derive(Clone)]
+pub(crate) struct RequestEvent {
+    pub(crate) time: Duration,
+    pub(crate) host: String,
+    pub(crate) message: String,
+    pub(crate) fields: BTreeMap<&'static str, String>,
+}
+
 thread_local! {
     static TRACE: RefCell<Trace> = RefCell::default();
+    static REQUEST_EVENTS: RefCell<Vec<RequestEvent>> = RefCell::default();
     static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
@@ -52,6 +62,7 @@ pub(crate) fn start_clock() {
 
 pub(crate) fn end(sim: &Sim) -> Trace {
     note_received(&sim.trace_hash().to_le_bytes());
+    REQUEST_EVENTS.take();
     TRACE.take()
 }
 
@@ -63,6 +74,11 @@ pub(crate) fn now() -> Duration {
 /// How often this run has logged a message that begins with `start`.
 pub(crate) fn count(start: &str) -> u64 {
     TRACE.with_borrow(|trace| trace.count(start))
+}
+
+/// The messages of this run that have a `request_id`, in their order.
+pub(crate) fn request_events() -> Vec<RequestEvent> {
+    REQUEST_EVENTS.with_borrow(Clone::clone)
 }
 
 pub(crate) fn note_received(bytes: &[u8]) {
@@ -82,16 +98,23 @@ struct Recorder {
 impl<S: Subscriber> Layer<S> for Recorder {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let is_printed = *event.metadata().level() <= self.printed;
+        let is_kept = event.fields().any(|field| field.name() == "request_id");
         let mut message = String::new();
-        let mut fields = String::new();
+        let mut fields = Vec::new();
         event.record(&mut |field: &Field, value: &dyn fmt::Debug| match field.name() {
             "message" => message = format!("{value:?}"),
-            name if is_printed => write!(fields, " {name}={value:?}").unwrap(),
+            name if is_printed || is_kept => fields.push((name, format!("{value:?}"))),
             _ => {}
         });
+        let host = || Host::current().map_or("-".to_owned(), |host| host.name().to_owned());
         if is_printed {
-            let host = Host::current().map_or("-".to_owned(), |host| host.name().to_owned());
-            println!("{:10.6} {host:5} {message}{fields:.400}", now().as_secs_f64());
+            let fields: String = fields.iter().flat_map(|(name, value)| [" ", name, "=", value]).collect();
+            println!("{:10.6} {:5} {message}{fields:.400}", now().as_secs_f64(), host());
+        }
+        if is_kept {
+            let fields = fields.into_iter().collect();
+            let event = RequestEvent { time: now(), host: host(), message: message.clone(), fields };
+            REQUEST_EVENTS.with_borrow_mut(|events| events.push(event));
         }
         TRACE.with_borrow_mut(|trace| *trace.counts.entry(message).or_default() += 1);
     }

@@ -364,6 +364,7 @@ impl BlockingRequest {
         tracing::debug!(
             target: "kvserver::resp::push::request",
             request_id = self.number,
+            keys = ?Vec::from_iter(blocking::awaited_keys(&self.call.words)),
             "a blocking command is sent to the leader"
         );
         let mut words = Vec::with_capacity(4 + self.call.words.len());

@@ -16,8 +16,8 @@
 //! An element is taken only for a node that has shown itself alive since the element has arrived.
 //! The leader's own node has, and so has the node that has forwarded the push: their clients are
 //! served at once, with the reply in the log. All others get an offer, see `serving`. An `AWAIT`
-//! takes what it finds, though its node may have died while it was on its way. To rule that out,
-//! each pop from a busy queue would need an offer.
+//! takes what it finds, though its node may have died while it was on its way, or waited behind
+//! earlier claims. To rule that out, each pop from a busy queue would need an offer.
 //!
 //! The entry that takes an element keeps the reply in the state, until the node has it. So `AWAIT`
 //! and `GIVEBACK` are safe to retry at any later leader. A node that has lost an answer opens a new
@@ -225,7 +225,8 @@ impl BlockedClients {
                         tracing::debug!(
                             target: "kvserver::group::presence",
                             request_id,
-                            "a blocking command is answered at its request"
+                            takes = write_batch.effect_bytes() > 0,
+                            "a blocking command is answered without waiting"
                         );
                         return Ok(self.answer(write_batch, registration, request_id, reply));
                     }

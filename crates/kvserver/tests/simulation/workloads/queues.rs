@@ -1,10 +1,11 @@
 //! Job queues with each kind of blocking command, and consumers that wait, time out or leave.
 //!
-//! Each pushed job is delivered once, or still stored. It may be lost only if a consumer was
-//! waiting when it was pushed, and the node of that consumer, which ran then, has died without a
-//! reply. If the leader has answered a request of that node after its death, the node counts as
-//! running until then. When the cluster is healthy, no consumer keeps waiting beside a job.
+//! Each pushed job is delivered once, or still stored. It may be lost only if the node of a
+//! consumer has died without a reply. The job must have been pushed before that death, or before a
+//! request that the node had sent took a job. When the cluster is healthy, no consumer keeps
+//! waiting beside a job.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,6 +78,13 @@ struct BrokenWait {
     life: Arc<Life>,
     /// The consumer has left in the middle of its reply.
     was_replying: bool,
+}
+
+/// A request of a node that has taken a job when the leader executed it.
+struct Take {
+    host: String,
+    sent: Duration,
+    executed: Duration,
 }
 
 struct Queue<'a> {
@@ -198,11 +206,37 @@ impl Queue<'_> {
         }
     }
 
+    /// Reads the takes from this queue in the logs of the nodes.
+    fn takes(&self) -> Vec<Take> {
+        let key = format!("\"{}\"", self.key);
+        let mut requests = BTreeMap::new();
+        let mut takes = Vec::new();
+        for event in trace::request_events() {
+            let id = event.fields["request_id"].clone();
+            match event.message.as_str() {
+                "a blocking command is sent to the leader" if event.fields["keys"].contains(&key) => {
+                    requests.insert(id, (event.host, event.time));
+                }
+                "a blocking command is answered without waiting" if event.fields["takes"] == "true" => {
+                    takes.extend(requests.remove(&id).map(|(host, sent)| Take {
+                        host,
+                        sent,
+                        executed: event.time,
+                    }));
+                }
+                _ => {}
+            }
+        }
+        takes
+    }
+
     fn check(&self) {
         let jobs = self.jobs.lock(std::mem::take);
+        let mut takes = self.takes();
         // Each of these explains the loss of one job that was pushed until then.
-        let mut deaths: Vec<Duration> =
-            self.broken.lock(|broken| broken.iter().filter_map(BrokenWait::death).collect());
+        let mut deaths: Vec<Duration> = self
+            .broken
+            .lock(|broken| broken.iter().rev().filter_map(|wait| wait.death(&mut takes)).collect());
         deaths.sort_unstable();
         // The jobs of the last consumers may be on their way back.
         within(PUSH_TIME, || {
@@ -235,13 +269,19 @@ impl Queue<'_> {
 
 impl BrokenWait {
     /// If the client or its node has died while a reply may have been on its way: the last moment
-    /// at which both were there, or at which the leader has answered the dead node's request.
-    fn death(&self) -> Option<Duration> {
+    /// at which both were there. If one of `takes` is of that node and later than its death, this
+    /// removes it, and returns its time instead.
+    fn death(&self, takes: &mut Vec<Take>) -> Option<Duration> {
         if self.was_replying {
             return Some(self.ended);
         }
         let died = self.life.died()?;
-        let answered = trace::last_answer(&self.machine.host, self.began..=died.min(self.ended));
-        answered.filter(|answered| *answered > died).or(Some(died.min(self.ended)))
+        let is_late = |take: &Take| {
+            take.host == self.machine.host.name()
+                && (self.began..=died).contains(&take.sent)
+                && take.executed > died
+        };
+        let late = takes.iter().position(is_late).map(|index| takes.swap_remove(index));
+        Some(late.map_or(died.min(self.ended), |take| take.executed))
     }
 }
