@@ -21,7 +21,10 @@ pub(crate) enum Direction {
 
 pub(crate) const DIRECTIONS: [Direction; 3] = [Direction::Out, Direction::In, Direction::Both];
 
+/// New connections get the default buffers from now on. Those of 4 KiB can cut a whole long message
+/// into short packets, which pass.
 pub(crate) fn pass_short_packets(cluster: &Cluster, machine: &Machine, direction: Direction) {
+    network::set_buffer_bytes(256 << 10);
     keep(cluster, machine, direction, move |from, to| network::limit_packets(from, to, SHORT_PACKET_BYTES));
 }
 
