@@ -38,10 +38,11 @@ class Scenario:
 
 
 # Each fault has a new store and new clients, so that it finds all clients at the node that fails.
+# Some libraries leave the former master a second after a transfer. So only a restart follows it, which has transfers of its own.
 SCENARIOS = {
     "planned": Scenario(1, [transfer, restart]),
-    "planned-shards": Scenario(2, [transfer, move, restart]),
-    "planned-tls": Scenario(2, [transfer, move, restart], has_tls=True),
+    "planned-shards": Scenario(2, [move, transfer, restart]),
+    "planned-tls": Scenario(2, [move, transfer, restart], has_tls=True),
     "logins": Scenario(1, [restart], has_logins=True),
     "crash": Scenario(1, [crash]),
     "crash-shards": Scenario(2, [crash]),
