@@ -241,6 +241,11 @@ impl FrameReader {
         self.decoder.is_quiet()
     }
 
+    /// See [`Decoder::is_in_message`].
+    pub(crate) fn is_in_message(&self) -> bool {
+        self.decoder.is_in_message()
+    }
+
     /// Returns the first bytes of the connection.
     pub(crate) fn first_bytes(&self) -> &[u8] {
         &self.first

@@ -377,7 +377,7 @@ impl Connection {
             }
             // The server has stopped in the middle of a message.
             Some(Kind::Cancel) if header.message_size > 0 => self.flow.forget(cost_of(header.message_size)),
-            // Padding with a payload only aligns the next frame.
+            // Padding with a payload aligns the next frame, or is only a sign of life.
             Some(Kind::Padding) if payload.is_empty() => Counters::add(&shared.counters.progress_reports),
             Some(Kind::Pong) => {
                 self.pings.answered(header.call_id);

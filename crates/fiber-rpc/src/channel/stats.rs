@@ -24,8 +24,8 @@ impl Counters {
 
 impl Channel {
     /// Returns how often a server has reported that bytes of this channel arrive. It does so up to
-    /// four times a second while it receives a long message, so the number distinguishes a slow
-    /// link from a broken one.
+    /// four times a second while messages arrive slowly, so the number distinguishes a slow link
+    /// from a broken one.
     pub fn progress_reports(&self) -> u64 {
         // Relaxed: statistics order nothing.
         self.shared().counters.progress_reports.load(Ordering::Relaxed)

@@ -122,6 +122,32 @@ fn slow_link_carries_more_than_fits_between_pings() {
 }
 
 #[test]
+fn progress_is_reported_while_messages_queue_on_a_narrow_link_and_not_for_each_cut_message() {
+    for is_narrow in [false, true] {
+        Sim::new(1).hooks(false).run(move || {
+            network::set_splits(true);
+            let (server, client) = (Host::new("server"), Host::new("client"));
+            start_server(&server);
+            if is_narrow {
+                network::limit_rate(&client, &server, 5000);
+            }
+            let client = client.spawn(move || {
+                time::sleep(millis(1));
+                let channel = Channel::to("server:70".parse::<Target>().unwrap(), ChannelConfig::lan());
+                channel.call(ANY, "echo", Bytes::new(), time::now() + millis(1000)).unwrap();
+                for _ in 0..100 {
+                    channel.send(ANY, "inline_note", Bytes::from(pattern(2000))).unwrap();
+                    time::sleep(millis(100));
+                }
+                channel.progress_reports()
+            });
+            let reports = client.join().unwrap();
+            assert!(if is_narrow { reports >= 10 } else { reports == 0 }, "{reports} in 10 s");
+        });
+    }
+}
+
+#[test]
 fn seed_has_one_trace_in_every_thread_and_process() {
     if std::env::var_os(PRINT_TRACES).is_some() {
         return println!("{:?}", (0..seeds()).map(trace).collect::<Vec<_>>());

@@ -74,6 +74,7 @@ pub fn cut(from: &Host, to: &Host) {
 
 /// Lets one direction drop packets of more than `bytes`, as a tunnel with a wrong MTU does. A
 /// longer write stalls its direction of its connection until [`heal`]. Other connections go on.
+/// [`set_splits`] and a small [`set_buffer_bytes`] can cut a write into packets that pass.
 pub fn limit_packets(from: &Host, to: &Host, bytes: usize) {
     with_defects(from, to, |defects| defects.max_packet_bytes = Some(bytes));
 }

@@ -28,6 +28,10 @@ const SKIP_FACTOR: u64 = 16;
 /// client's ping may wait behind its other bytes for longer than its timeout.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The server reports progress each time it has waited this long for the rest of messages. Short
+/// messages on a fast link do not add up to that, even if reads cut them.
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+
 impl Connection {
     pub(super) fn read_frames(self: &Arc<Self>, shared: &Arc<Shared>) -> Disconnect {
         let limits = &shared.limits;
@@ -41,6 +45,8 @@ impl Connection {
         let mut idle = limits.handshake_timeout;
         let mut idle_since = time::now();
         let mut next_keepalive = idle_since + KEEPALIVE_INTERVAL;
+        let mut incomplete_since = None;
+        let mut unreported = Duration::ZERO;
         loop {
             if self.outbox().is_over() {
                 let Some(waited) = self.wait_for_room() else { return Disconnect::Closed };
@@ -67,9 +73,19 @@ impl Connection {
                 idle = limits.idle_timeout;
                 idle_since = now;
             }
-            if !reader.is_quiet() && now >= next_keepalive && self.client.get().is_some() {
-                next_keepalive = now + KEEPALIVE_INTERVAL;
-                self.push(Outbound::Probe);
+            if let Some(since) = incomplete_since {
+                unreported += now.saturating_duration_since(since);
+            }
+            incomplete_since = reader.is_in_message().then_some(now);
+            if !reader.is_quiet() && self.client.get().is_some() {
+                if unreported >= REPORT_INTERVAL {
+                    unreported = Duration::ZERO;
+                    next_keepalive = now + KEEPALIVE_INTERVAL;
+                    self.push(Outbound::Probe);
+                } else if now >= next_keepalive {
+                    next_keepalive = now + KEEPALIVE_INTERVAL;
+                    self.push(Outbound::Keepalive);
+                }
             }
             // Lets the writer and the calls run even if the socket always has more bytes, also
             // within one long message. Inline replies to a quiet peer leave at once, while the

@@ -39,8 +39,10 @@ pub(in crate::server) enum Outbound {
     Pong {
         call_id: u64,
     },
-    /// Empty padding. It is a sign of life, and a closed socket answers it with a reset.
+    /// Empty padding. It reports progress, and a closed socket answers it with a reset.
     Probe,
+    /// Padding of one byte, which is only a sign of life.
+    Keepalive,
     Hello,
     GoAway(Status),
 }
@@ -75,6 +77,7 @@ impl Outbound {
             | Outbound::Stop { .. }
             | Outbound::Pong { .. }
             | Outbound::Probe
+            | Outbound::Keepalive
             | Outbound::Hello => 0,
         }
     }
@@ -125,6 +128,7 @@ impl Connection {
             }
             Outbound::Pong { call_id } => queue.push(header(Kind::Pong, call_id), Bytes::new()),
             Outbound::Probe => queue.push(header(Kind::Padding, 0), Bytes::new()),
+            Outbound::Keepalive => queue.push(header(Kind::Padding, 0), Bytes::from_static(&[0])),
             Outbound::Hello => {
                 queue.push(handshake::header(), handshake::greeting(self.frame_limits, self.windows));
             }
