@@ -1,7 +1,9 @@
 //! Nodes whose state machine hangs or loads, and followers of earlier releases.
 
+use std::time::Duration;
+
 use crate::harness::{Node, accepted, append, at, bodies, echo, entry, id, snapshot};
-use raft_core::core::{Body, Event, Role, TransferRefused};
+use raft_core::core::{Body, Event, Heartbeat, Role, TransferRefused};
 
 #[test]
 fn an_echoed_question_moves_no_leadership_and_confirms_no_read() {
@@ -35,6 +37,28 @@ fn an_echoed_question_moves_no_leadership_and_confirms_no_read() {
 
 const APPLIED: u64 = 0b101 << 42;
 const STALLED: u64 = 0b110 << 42;
+
+#[test]
+fn a_leader_that_hangs_asks_stalled_peers_to_take_over_only_if_it_hears_no_other() {
+    for (report_of_3, expected) in [(STALLED, true), (APPLIED, false)] {
+        let mut node = Node::fresh(3);
+        node.core.watch_apply(50);
+        node.core.watch_links_and_disk(Duration::from_millis(10));
+        node.lead_steadily();
+        let term = node.core.term();
+        node.propose(1, "hangs");
+        node.persist();
+        node.receive(2, term, accepted(node.core.last().index));
+        for _ in 0..100 {
+            node.receive(2, term, echo(STALLED));
+            node.receive(3, term, echo(report_of_3));
+            [2, 3].into_iter().for_each(|peer| node.receive(peer, term, echo(0)));
+            node.tick(1);
+        }
+        let question = Body::Heartbeat(Heartbeat { commit_index: 0, read_token: 0b100 << 42 });
+        assert_eq!(bodies(node.take_sent()).contains(&question), expected);
+    }
+}
 
 /// A follower of node 2 in term 1 that has applied entry 1.
 fn follower() -> Node {

@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::cluster::{Cluster, Layout};
 use crate::defects::{self, DIRECTIONS, Direction};
 use crate::machine::Machine;
-use crate::simulate::within;
+use crate::simulate::{concurrently, within};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -69,6 +69,50 @@ fn a_leader_behind_a_wrong_mtu_gives_way_and_returns_only_after_the_repair() {
             cluster.reconnect(leader);
             await_first_node(cluster);
             cluster.await_health();
+        });
+    }
+}
+
+#[test]
+fn short_writes_do_not_hide_a_wrong_mtu_when_a_trial_is_lost_with_its_connection() {
+    for direction in DIRECTIONS {
+        with_preferred_leader(|cluster, leader, other| {
+            network::set_splits(true);
+            defects::pass_short_packets(cluster, leader, direction);
+            let end = time::now() + BOUND;
+            // Each link is tried every 2 s, and fails after 3 s.
+            time::sleep(5 * SECOND / 2);
+            cluster.reset_connections(leader);
+            let followers = &cluster.members(0)[1..];
+            concurrently(followers.len(), |index| {
+                let mut client = followers[index].connect();
+                while time::now() < end {
+                    client.call(&format!("SET short {}", "x".repeat(300)));
+                    time::sleep(SECOND / 10);
+                }
+            });
+            assert_ne!(cluster.leader(0).id, leader.id, "{direction:?}");
+            assert!(longest_pause(other, BOUND) < SECOND, "{direction:?}");
+        });
+    }
+}
+
+#[test]
+fn beside_a_witness_a_node_with_a_slow_disk_takes_over_from_a_leader_behind_a_wrong_mtu() {
+    for direction in DIRECTIONS {
+        scenario(Layout { preferred: Some(0), witness: Some(2), ..Layout::default() }, |cluster| {
+            await_first_node(cluster);
+            cluster.await_health();
+            let members = cluster.members(0);
+            members[0].disk().set_sync_latency(SECOND / 5, SECOND / 5);
+            longest_pause(&members[1], 2 * BOUND);
+            assert_eq!(cluster.leader(0).id, 1);
+
+            defects::pass_short_packets(cluster, &members[1], direction);
+            let pause = longest_pause(&members[0], 2 * BOUND);
+            println!("short packets, {direction:?}, beside a slow disk: {pause:?}");
+            assert!(pause < BOUND, "{direction:?}: {pause:?}");
+            assert_eq!(cluster.leader(0).id, 0);
         });
     }
 }

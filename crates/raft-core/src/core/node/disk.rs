@@ -10,7 +10,8 @@
 //! | [`SLOW_FACTOR`] times as long and [`NOTICEABLE`] more, for most entries of [`EPISODE`] | transfers, and *rests* |
 //!
 //! A node that rests counts as [stalled](super::stalls), so no priority leads back to it. The rest
-//! ends when its disk has not been slow for [`MEMORY`]. None of this affects safety.
+//! ends when its disk has not been slow for [`MEMORY`], or when a leader that cannot serve has no
+//! other successor. None of this affects safety.
 
 use std::time::Duration;
 
@@ -77,6 +78,10 @@ struct Rest {
 impl DiskWatch {
     pub(super) fn rests(&self) -> bool {
         self.rest.is_some()
+    }
+
+    pub(super) fn end_rest(&mut self) {
+        self.rest = None;
     }
 
     /// Forgets the entry that is timed: its wait has begun in another role.

@@ -317,6 +317,7 @@ impl Core {
             self.broadcast_heartbeat(|_| true);
             self.ask_peers_in_doubt();
             self.ask_about_apply();
+            self.ask_for_successor();
             self.repeat_transfer();
             // In a cluster of one node, no answer will arrive to confirm the reads.
             self.confirm_reads();

@@ -329,22 +329,28 @@ impl Core {
         let failing: Vec<NodeId> = self.failing_links().collect();
         let RoleState::Leader(leader) = &mut self.role else { return };
         leader.stalls.failing_links.clone_from(&failing);
+        leader.stalls.lacks_links = false;
         if failing.is_empty() {
             return;
         }
         let quorum = self.members.current().quorum();
         let is_heard = |id| self.links.links.get(&id).is_some_and(|link| link.heard > 0);
         let works = |id| id == self.config.id || is_heard(id) && !failing.contains(&id);
-        let has_majority = quorum.vote(|id| Some(works(id))) == VoteResult::Won;
+        let others_can_elect = quorum.vote(|id| Some(is_heard(id))) == VoteResult::Won;
+        leader.stalls.lacks_links = others_can_elect && quorum.vote(|id| Some(works(id))) != VoteResult::Won;
         // If all links of the cluster fail, the last node that wins an election stays.
-        let has_successor = quorum.vote(|id| Some(is_heard(id))) == VoteResult::Won
-            && quorum.voters().any(|id| is_heard(id) && !leader.stalls.has_reported_stall(id));
-        if has_majority || !has_successor {
+        if !leader.stalls.lacks_links || !self.hears_successor() {
             return;
         }
         self.links.links.values_mut().for_each(|link| link.has_passed = false);
         self.links.stands_back = true;
         self.become_follower(self.term, None);
+    }
+
+    /// As a leader: whether it hears a voter that has not reported a stall.
+    pub(super) fn hears_successor(&self) -> bool {
+        let RoleState::Leader(leader) = &self.role else { return false };
+        self.links.links.iter().any(|(id, link)| link.heard > 0 && !leader.stalls.has_reported_stall(*id))
     }
 
     /// Handles a message if it belongs to a trial, whatever its term. Returns whether it did.

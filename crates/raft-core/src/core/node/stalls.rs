@@ -23,7 +23,8 @@
 //! Questions are heartbeats whose commit index is the entry in question, and reports are answers to
 //! heartbeats. Their token names a round that no leader reaches, see `lease`. So leaders of earlier
 //! releases ignore a report. Their followers echo a question, which is no report. A node that is no
-//! longer stalled reports that it has applied entry 0.
+//! longer stalled reports that it has applied entry 0. A leader that cannot serve, and hears only
+//! stalled voters, asks them about that entry. This ends the rest of a slow disk.
 //!
 //! ```text
 //!   bit 44       set
@@ -87,6 +88,8 @@ pub(super) struct Stalls {
     stalled_ticks: BTreeMap<NodeId, u32>,
     /// The peers whose links fail.
     pub(super) failing_links: Vec<NodeId>,
+    /// Whether the working links reach no majority, and the peers could elect another leader.
+    pub(super) lacks_links: bool,
     check: Option<ApplyCheck>,
 }
 
@@ -250,7 +253,23 @@ impl Core {
         }
     }
 
+    /// Asks the stalled peers to take over, if this leader cannot serve and has no other successor.
+    pub(super) fn ask_for_successor(&mut self) {
+        let RoleState::Leader(leader) = &self.role else { return };
+        let stalls = &leader.stalls;
+        if stalls.check.is_none() && !stalls.lacks_links || self.hears_successor() {
+            return;
+        }
+        let stalled = stalls.reports.keys().copied().filter(|peer| stalls.has_reported_stall(*peer));
+        for peer in stalled.collect::<Vec<_>>() {
+            self.send(peer, Body::Heartbeat(Heartbeat { commit_index: 0, read_token: QUESTION }));
+        }
+    }
+
     pub(super) fn answer_about_apply(&mut self, leader: NodeId, index: Index) {
+        if index == 0 {
+            self.disk.end_rest();
+        }
         if self.log.applied() >= index && !self.is_stalled() && self.may_campaign() {
             let report = HeartbeatResponse { read_token: APPLIED | (index & INDEX) };
             self.send(leader, Body::HeartbeatResponse(report));
