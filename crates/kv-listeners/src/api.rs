@@ -259,6 +259,9 @@ pub trait Cluster: Send + Sync {
 
     fn remove_client(&self, client: u64);
 
+    /// The stream that [`Cluster::add_client`] was given.
+    fn stream_of_client(&self, client: u64) -> Option<Stream>;
+
     /// Whether a client has closed its connection during a wait that began at `since`.
     fn has_client_left(&self, client: u64, since: Instant) -> bool;
 

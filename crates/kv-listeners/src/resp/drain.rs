@@ -7,10 +7,12 @@
 //! Load balancers learn of it from `/readyz`, cluster clients from `MOVED`, and Sentinel clients
 //! from the new master. The other clients learn of it only from the end of their connection.
 
+use std::net::Shutdown;
 use std::time::Duration;
 
 use fiber_runtime::time;
 use kv_node::peers::broadcast::Heard;
+use kv_process::net::stream::Stream;
 use kv_process::runtime::at_once;
 
 use super::hold::interrupt_pipelines;
@@ -65,9 +67,9 @@ pub(super) fn drain(server: &ServerState, length: Duration) {
         }
     }
     listener.stop_accepting();
-    close_silent_connections(server, SILENCE_WAIT);
+    close_silent_connections(server, cluster, SILENCE_WAIT);
     server.last_replies.begin();
-    close_silent_connections(server, server.timeouts.request());
+    close_silent_connections(server, cluster, server.timeouts.request());
 }
 
 /// Ends the blocking commands at the cluster port, whose clients would otherwise get no `MOVED`.
@@ -92,7 +94,7 @@ fn has_staying_majority(server: &ServerState, cluster: &dyn Cluster) -> bool {
 }
 
 /// Closes each connection when it has been silent, until none is left or `limit` has passed.
-fn close_silent_connections(server: &ServerState, limit: Duration) {
+fn close_silent_connections(server: &ServerState, cluster: &dyn Cluster, limit: Duration) {
     let deadline = time::now() + limit;
     while time::now() < deadline {
         let mut open = server.listener.list();
@@ -106,7 +108,16 @@ fn close_silent_connections(server: &ServerState, limit: Duration) {
         time::sleep(SILENCE);
         let slept = time::now().saturating_duration_since(began);
         for connection in open.iter().filter(|connection| connection.idle_for() >= slept) {
-            connection.close();
+            // On a busy machine, a request may have arrived that its fiber has not read yet.
+            let stream = cluster.stream_of_client(connection.id);
+            if !stream.as_ref().is_some_and(Stream::has_input)
+                && connection.close()
+                && let Some(stream) = stream
+            {
+                // The client learns of the end before that fiber runs. If a request crosses it, the
+                // client sees the end of the stream, and not a reset.
+                let _ = stream.shutdown(Shutdown::Both);
+            }
         }
     }
 }

@@ -36,6 +36,10 @@ impl Clients {
         drop(self.sockets.lock(|all| all.remove(&client)));
     }
 
+    pub fn stream(&self, client: u64) -> Option<Stream> {
+        self.sockets.lock(|all| all.get(&client).map(Stream::share))
+    }
+
     /// Whether a client has closed its connection while its batch has waited, from `since` on.
     #[inline]
     pub fn has_left(&self, client: u64, since: Instant) -> bool {
@@ -58,8 +62,7 @@ impl Clients {
 
     #[cold]
     fn has_closed(&self, client: u64) -> bool {
-        let stream = self.sockets.lock(|all| all.get(&client).map(Stream::share));
-        let has_left = stream.is_some_and(|stream| stream.is_peer_closed());
+        let has_left = self.stream(client).is_some_and(|stream| stream.is_peer_closed());
         if has_left {
             tracing::debug!(
                 target: "kvserver::forward::clients",

@@ -106,6 +106,14 @@ impl Stream {
         TcpStream::is_any_peer_closed(streams.iter().map(|stream| stream.tcp()))
     }
 
+    /// Whether the kernel has input that is not read yet, or its end.
+    pub fn has_input(&self) -> bool {
+        fiber_runtime::select! {
+            _ = on(select::readable(self.tcp())) => true,
+            default => false,
+        }
+    }
+
     /// An arm of `select!` that is ready when the socket has input, or its end.
     pub fn new_input(&self) -> impl select::Operation {
         select::new_input(self.tcp())

@@ -387,6 +387,10 @@ impl Cluster for Api {
         self.clients.remove(client);
     }
 
+    fn stream_of_client(&self, client: u64) -> Option<Stream> {
+        self.clients.stream(client)
+    }
+
     fn has_client_left(&self, client: u64, since: Instant) -> bool {
         self.clients.has_left(client, since)
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::sim::network;
+use fiber_runtime::sync::Mutex;
 use fiber_runtime::time;
 
 use super::scenario;
@@ -319,6 +320,31 @@ fn a_node_that_stops_sends_its_clients_away_and_closes_between_requests() {
                 assert_ne!(cluster.leader(0).id, node.id);
             }
             assert!(count > 10, "{count} writes were served");
+        });
+    });
+}
+
+#[test]
+fn a_node_that_stops_answers_the_requests_that_arrive_while_it_gets_no_cpu() {
+    scenario(strict(1), |cluster| {
+        let node = cluster.followers(0).remove(0);
+        let mut clients = Vec::from_iter((0..20).map(|_| node.connect()));
+        clients.iter_mut().for_each(|client| drop(client.call("PING")));
+        let clients = Mutex::new(clients);
+        concurrently(2, |part| {
+            if part == 0 {
+                return node.stop();
+            }
+            // The node closes its listeners, and then waits for 20 ms of silence.
+            while Client::connect(&node).is_some() {
+                time::sleep(SECOND / 500);
+            }
+            node.freeze();
+            let mut clients = clients.lock();
+            clients.iter_mut().for_each(|client| client.send("INCR a"));
+            time::sleep(SECOND / 20);
+            node.thaw();
+            assert_eq!(clients.iter_mut().map(|client| client.reply().number()).max(), Some(20));
         });
     });
 }
