@@ -25,7 +25,8 @@ impl Counters {
 impl Channel {
     /// Returns how often a server has reported that bytes of this channel arrive. It does so up to
     /// four times a second while messages arrive slowly, so the number distinguishes a slow link
-    /// from a broken one.
+    /// from a broken one. A message that arrives in one packet, or in one TLS record of up to
+    /// 16 KiB, shows no progress.
     pub fn progress_reports(&self) -> u64 {
         // Relaxed: statistics order nothing.
         self.shared().counters.progress_reports.load(Ordering::Relaxed)

@@ -69,7 +69,7 @@ pub enum Kind {
     End,
     /// More credit for messages: of the stream, or of the connection if the call id is 0.
     Window,
-    /// Padding: its payload only moves the position of the next frame.
+    /// Padding: it moves the position of the next frame, or is a sign of life.
     Padding,
 }
 

@@ -115,7 +115,7 @@ fn close_silent_connections(server: &ServerState, cluster: &dyn Cluster, limit: 
                 && let Some(stream) = stream
             {
                 // The client learns of the end before that fiber runs. If a request crosses it, the
-                // client sees the end of the stream, and not a reset.
+                // client sees the end of the stream before any reset.
                 let _ = stream.shutdown(Shutdown::Both);
             }
         }

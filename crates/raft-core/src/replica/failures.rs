@@ -18,7 +18,7 @@ pub struct Failures {
     /// Large messages do not pass between this node and the voters that the text names. Only a
     /// leader notices that, and a node that has stepped down for it.
     pub links: Option<String>,
-    /// This node has given up the leadership because of its slow disk, which is still slow.
+    /// This node has given up the leadership because of its slow disk, and still stands aside.
     pub has_slow_disk: bool,
     /// Why old entries were not read for a follower.
     pub log_read: Option<String>,

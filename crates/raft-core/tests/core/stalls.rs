@@ -39,8 +39,9 @@ const APPLIED: u64 = 0b101 << 42;
 const STALLED: u64 = 0b110 << 42;
 
 #[test]
-fn a_leader_that_hangs_asks_stalled_peers_to_take_over_only_if_it_hears_no_other() {
-    for (report_of_3, expected) in [(STALLED, true), (APPLIED, false)] {
+fn a_leader_asks_stalled_peers_to_take_over_only_if_it_hangs_for_long_and_hears_no_other() {
+    for (report_of_3, ticks, expected) in [(STALLED, 100, true), (STALLED, 50, false), (APPLIED, 100, false)]
+    {
         let mut node = Node::fresh(3);
         node.core.watch_apply(50);
         node.core.watch_links_and_disk(Duration::from_millis(10));
@@ -49,7 +50,7 @@ fn a_leader_that_hangs_asks_stalled_peers_to_take_over_only_if_it_hears_no_other
         node.propose(1, "hangs");
         node.persist();
         node.receive(2, term, accepted(node.core.last().index));
-        for _ in 0..100 {
+        for _ in 0..ticks {
             node.receive(2, term, echo(STALLED));
             node.receive(3, term, echo(report_of_3));
             [2, 3].into_iter().for_each(|peer| node.receive(peer, term, echo(0)));

@@ -28,8 +28,8 @@ const SKIP_FACTOR: u64 = 16;
 /// client's ping may wait behind its other bytes for longer than its timeout.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The server reports progress each time it has waited this long for the rest of messages. Short
-/// messages on a fast link do not add up to that, even if reads cut them.
+/// The server sums the time in which a message is incomplete, and reports progress for each such
+/// interval. A short message on a fast link adds almost nothing, even if a read cuts it.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Connection {

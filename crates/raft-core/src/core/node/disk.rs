@@ -104,7 +104,7 @@ impl DiskWatch {
 }
 
 impl Core {
-    /// Whether this node has given way because of its slow disk, and that is still slow.
+    /// Whether this node rests because of its slow disk.
     #[cfg(feature = "replica")]
     pub(crate) fn has_slow_disk(&self) -> bool {
         self.disk.rests()

@@ -17,7 +17,8 @@
 //!
 //! A link *fails* if either direction has taken [`TRIAL_TIMEOUT`]. The time in which bytes arrive
 //! does not count, so a slow link does not fail, however large an entry or a forwarded request is.
-//! Only the sender learns that its bytes arrive, so a voter reports that with a short "moving".
+//! Only the sender learns that its bytes arrive, so a voter reports that with a short "moving". A
+//! queue of short requests may show no such progress, and fails the link if it delays the echo.
 //!
 //! A voter whose link fails counts as [stalled](super::stalls). If the remaining voters are no
 //! majority, and the others can elect a leader, this one steps down. It *stands back* then: it

@@ -23,8 +23,9 @@
 //! Questions are heartbeats whose commit index is the entry in question, and reports are answers to
 //! heartbeats. Their token names a round that no leader reaches, see `lease`. So leaders of earlier
 //! releases ignore a report. Their followers echo a question, which is no report. A node that is no
-//! longer stalled reports that it has applied entry 0. A leader that cannot serve, and hears only
-//! stalled voters, asks them about that entry. This ends the rest of a slow disk.
+//! longer stalled reports that it has applied entry 0. A leader that hears only stalled voters asks
+//! them about that entry if its links fail, or if it has applied nothing for the timeout. A node
+//! that stands aside only for its slow disk then offers to lead again.
 //!
 //! ```text
 //!   bit 44       set
@@ -257,7 +258,9 @@ impl Core {
     pub(super) fn ask_for_successor(&mut self) {
         let RoleState::Leader(leader) = &self.role else { return };
         let stalls = &leader.stalls;
-        if stalls.check.is_none() && !stalls.lacks_links || self.hears_successor() {
+        let wait = stalls.check.as_ref().zip(self.apply_watch.timeout);
+        let hangs = wait.is_some_and(|(check, timeout)| check.ticks >= timeout);
+        if !hangs && !stalls.lacks_links || self.hears_successor() {
             return;
         }
         let stalled = stalls.reports.keys().copied().filter(|peer| stalls.has_reported_stall(*peer));
@@ -268,6 +271,7 @@ impl Core {
 
     pub(super) fn answer_about_apply(&mut self, leader: NodeId, index: Index) {
         if index == 0 {
+            // The leader cannot serve, and a slow disk is better than that.
             self.disk.end_rest();
         }
         if self.log.applied() >= index && !self.is_stalled() && self.may_campaign() {
