@@ -282,6 +282,7 @@ impl Cluster {
 
     /// Heals all links of a machine, apart from the defects that they have from their other ends.
     pub(crate) fn reconnect(&self, machine: &Machine) {
+        machine.set_loses_packets(false);
         self.links_of(machine, |from, to| network::heal(&from.host, &to.host));
         let others = self.defects.lock(|defects| {
             defects.retain(|(address, _)| *address != machine.host.ip());

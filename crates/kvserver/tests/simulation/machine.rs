@@ -29,6 +29,7 @@ pub(crate) struct Machine {
     is_member: Spin<bool>,
     is_witness: Spin<bool>,
     needs_login: Spin<bool>,
+    loses_packets: Spin<bool>,
 }
 
 /// One process of a node. Invariants ask it what has happened to the node of a connection.
@@ -120,6 +121,7 @@ impl Machine {
             is_member: Spin::new(true),
             is_witness: Spin::default(),
             needs_login: Spin::default(),
+            loses_packets: Spin::default(),
         };
         machine.life().die();
         machine.repair_disk();
@@ -227,6 +229,14 @@ impl Machine {
 
     pub(crate) fn set_witness(&self, new: bool) {
         self.is_witness.lock(|is_witness| *is_witness = new);
+    }
+
+    pub(crate) fn loses_packets(&self) -> bool {
+        self.loses_packets.lock(|loses| *loses)
+    }
+
+    pub(crate) fn set_loses_packets(&self, new: bool) {
+        self.loses_packets.lock(|loses| *loses = new);
     }
 
     /// Whether its cluster has passwords.

@@ -10,11 +10,15 @@
 //!
 //! A node is *sound* while no fault hits it, and it neither loads nor replays. A node that
 //! drains before a graceful shutdown serves, and must not be ready.
+//!
+//! Lost packets can make a link narrow, and a leader stays behind narrow links. So while the leader
+//! loses packets, each of its commits ends a pause.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
+use kvserver::command::Role;
 
 use crate::client::{Client, Silence};
 use crate::draw::one_in;
@@ -70,6 +74,8 @@ struct Probe<'a> {
     client: Client,
     awaits_reply: bool,
     answered: Duration,
+    /// The commit index of a leader that loses packets, and when it has last grown.
+    slow_commit: (u64, Duration),
     /// It subscribes to the client's messages while the node is not ready.
     subscriber: Option<Client>,
     /// When the newest message that it has got was sent.
@@ -90,6 +96,7 @@ impl<'a> Probe<'a> {
             client,
             awaits_reply: false,
             answered: trace::now(),
+            slow_commit: (0, Duration::ZERO),
             subscriber: None,
             heard: None,
             verdict: (String::new(), if asks_for_verdicts { Duration::ZERO } else { Duration::MAX }),
@@ -167,11 +174,17 @@ impl<'a> Probe<'a> {
         self.run.victims.repaired(machine).max(pace::loads_until(machine))
     }
 
-    fn check_pause(&self, readiness: &Result<(), String>) {
+    fn check_pause(&mut self, readiness: &Result<(), String>) {
         let members = self.run.cluster.members(self.machine.shard);
+        for status in members.iter().filter(|it| it.loses_packets()).filter_map(|it| it.status()) {
+            if status.role == Role::Leader && status.commit_index > self.slow_commit.0 {
+                self.slow_commit = (status.commit_index, trace::now());
+            }
+        }
         let mut moments = Vec::from_iter(members.iter().map(|member| self.sound_since(member)));
         moments.sort_unstable();
-        let since = self.answered.max(self.sound_since(&self.machine)).max(moments[members.len() / 2]);
+        let served = self.answered.max(self.slow_commit.1);
+        let since = served.max(self.sound_since(&self.machine)).max(moments[members.len() / 2]);
         assert!(
             trace::now().saturating_sub(since) <= LIMIT,
             "a pause: {} and a majority are sound, but it has answered no write since {since:?}: {readiness:?}",

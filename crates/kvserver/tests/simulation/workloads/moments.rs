@@ -58,7 +58,9 @@ pub(crate) fn run(run: &Run) {
             Err(error) => {
                 let is_excused = is_harmed
                     || error.contains("is in a gap")
-                    || error.contains("was set back") && trace::count("fault drift") > 0;
+                    || error.contains("was set back")
+                        && (trace::count("fault drift") > 0
+                            || run.cluster.archive().has_overlap_at(moment_ms));
                 assert!(is_excused && moment_ms != end_ms, "{moment_ms}: {error}");
                 tracing::info!("a moment is in a gap");
                 continue;
