@@ -143,13 +143,13 @@ impl ClientConnection<'_> {
             return self.fetch_users(spec, words);
         }
         let access = &self.server.access;
-        let deadline = access.login_deadline();
-        let users = match self.server.node.cluster() {
-            _ if self.session.pipeline.failure().is_some() => None,
+        let deadline = self.session.pipeline.deadline(&self.server.timeouts).ok();
+        let users = match deadline.map(|deadline| deadline.min(access.login_deadline())) {
+            None => None,
             // It is refused either way, so it may as well wait for the true reason.
-            _ if self.is_stranger() => access.users_for_login(deadline).ok(),
-            Some(cluster) if !cluster.reaches_leader() => None,
-            _ => access.newest_users(deadline).ok(),
+            Some(deadline) if self.is_stranger() => access.users_for_login(deadline).ok(),
+            _ if self.server.node.cluster().is_some_and(|it| !it.reaches_leader()) => None,
+            Some(deadline) => access.newest_users(deadline).ok(),
         };
         match users {
             Some(users) => self.take_users(&users),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fiber_runtime::sim::network;
 use fiber_runtime::time;
 use serde_json::json;
 
@@ -216,6 +217,20 @@ fn a_node_that_starts_demands_no_password_that_the_cluster_has_dropped() {
         cluster.reconnect(&node);
         cluster.await_health();
         assert_eq!(node.connect().call("PING").text(), "PONG");
+    });
+}
+
+#[test]
+fn the_waits_of_a_pipeline_for_the_users_count_towards_its_deadline() {
+    scenario(Layout { settings: "password=conf".to_owned(), ..Layout::default() }, |cluster| {
+        let node = cluster.followers(0).remove(0);
+        cluster.isolate(&node);
+        restart(cluster, &node);
+        // A part that the node reads later has a deadline of its own.
+        network::set_splits(false);
+        let (mut client, began) = (node.connect(), time::now());
+        assert_eq!(client.call(&["PING"; 20].join("\n")).error_code(), Some("NOTEXECUTED"));
+        assert!(time::now() - began < 6 * SECOND, "{:?}", time::now() - began);
     });
 }
 
