@@ -309,7 +309,12 @@ fn date_overlaps(readings: &mut [Reading], logs: &[Stored]) {
         }
         let object = logs.iter().find(|it| (it.name.last, it.name.time_ms) == (own.last, own.time_ms));
         let after = object.map_or(own.last, |it| it.name.after());
-        let known = readings[..at].iter().rfind(|it| it.last <= after);
+        let newest = readings[..at].iter().rfind(|it| it.last <= after);
+        // If two writers have uploaded up to the same entry, it may know only the earlier object.
+        let known = newest.map(|newest| {
+            let is_twin = |it: &&Reading| it.last == newest.last && it.source == Source::Entries;
+            readings.iter().find(is_twin).filter(|_| newest.source == Source::Entries).unwrap_or(newest)
+        });
         if known.is_none_or(|known| !falls(known, &own)) {
             let repeated = readings[at..].iter_mut().take_while(|it| it.time_ms == own.time_ms);
             repeated.for_each(|it| it.time_ms = before.time_ms);

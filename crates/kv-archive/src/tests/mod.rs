@@ -119,6 +119,18 @@ fn objects_that_overlap_form_one_range_and_a_marker_extends_it() {
 }
 
 #[test]
+fn a_writer_that_repeats_the_time_of_its_own_object_beside_a_later_twin_is_no_set_back() {
+    let crossings = |second: Name| {
+        let before = [base(1, 5, 2000), log(1, 4, 5, 2000), log(1, 5, 9, 15_000), second];
+        let after = [log(1, 9, 10, 15_000), log(1, 9, 20, 19_000)];
+        shard(&[&before[..], &after].concat()).ranges[0].crossings(16_000).len()
+    };
+    assert_eq!(crossings(log(1, 5, 9, 17_000)), 1);
+    // A marker is what a writer leaves before a set-back.
+    assert_eq!(crossings(log(1, 9, 9, 17_000)), 2);
+}
+
+#[test]
 fn a_missing_object_is_a_gap_that_another_timeline_does_not_fill() {
     let names = [base(1, 5, 10), log(1, 5, 9, 20), log(2, 9, 12, 30), log(1, 12, 20, 50), base(1, 15, 40)];
     assert_eq!(shard(&names).gaps(), [(20, 40)]);

@@ -47,24 +47,6 @@ impl Archive {
         sim::list_objects(&self.path())
     }
 
-    /// Whether two members have uploaded the same entries within an upload period of a moment, as
-    /// they may before an election. The times of their objects can then look like a set-back.
-    pub(crate) fn has_overlap_at(&self, moment_ms: u64) -> bool {
-        let objects = self.objects();
-        let logs = objects.iter().filter_map(|name| {
-            let (timeline, numbers) = name.split_once("/log/")?;
-            let numbers = Vec::from_iter(numbers.split('-').map_while(|it| it.parse::<u64>().ok()));
-            let [first, last, time_ms] = numbers[..] else { return None };
-            (first <= last).then_some((timeline, first..=last, time_ms.abs_diff(moment_ms) <= 2000))
-        });
-        Vec::from_iter(logs).windows(2).any(|pair| {
-            let [(timeline, entries, is_near), (next_timeline, next, is_next_near)] = pair else {
-                return false;
-            };
-            timeline == next_timeline && entries.contains(next.start()) && (*is_near || *is_next_near)
-        })
-    }
-
     /// The value of the key `archive` for a machine.
     pub(crate) fn setting(&self, machine: &Machine) -> PathBuf {
         let link = self.0.path().join(machine.to_string());

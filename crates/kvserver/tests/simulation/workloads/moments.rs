@@ -58,9 +58,7 @@ pub(crate) fn run(run: &Run) {
             Err(error) => {
                 let is_excused = is_harmed
                     || error.contains("is in a gap")
-                    || error.contains("was set back")
-                        && (trace::count("fault drift") > 0
-                            || run.cluster.archive().has_overlap_at(moment_ms));
+                    || error.contains("was set back") && trace::count("fault drift") > 0;
                 assert!(is_excused && moment_ms != end_ms, "{moment_ms}: {error}");
                 tracing::info!("a moment is in a gap");
                 continue;
