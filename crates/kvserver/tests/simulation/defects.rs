@@ -29,7 +29,7 @@ pub(crate) fn pass_short_packets(cluster: &Cluster, machine: &Machine, direction
 }
 
 pub(crate) fn lose_packets(cluster: &Cluster, machine: &Machine, direction: Direction, percent: u8) {
-    machine.set_loses_packets(true);
+    machine.set_loses_packets(percent >= 10);
     keep(cluster, machine, direction, move |from, to| network::lose_packets(from, to, percent));
 }
 

@@ -231,6 +231,7 @@ impl Machine {
         self.is_witness.lock(|is_witness| *is_witness = new);
     }
 
+    /// Whether its links lose a tenth of the packets or more.
     pub(crate) fn loses_packets(&self) -> bool {
         self.loses_packets.lock(|loses| *loses)
     }

@@ -12,7 +12,7 @@
 //! drains before a graceful shutdown serves, and must not be ready.
 //!
 //! Lost packets can make a link narrow, and a leader stays behind narrow links. So while the leader
-//! loses packets, each of its commits ends a pause.
+//! loses many packets, each of its commits ends a pause.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,8 +74,10 @@ struct Probe<'a> {
     client: Client,
     awaits_reply: bool,
     answered: Duration,
-    /// The commit index of a leader that loses packets, and when it has last grown.
-    slow_commit: (u64, Duration),
+    /// The commit index at the last look, if the leader lost packets then.
+    slow_commit: Option<u64>,
+    /// When such a leader has last committed.
+    slowly_committed: Duration,
     /// It subscribes to the client's messages while the node is not ready.
     subscriber: Option<Client>,
     /// When the newest message that it has got was sent.
@@ -96,7 +98,8 @@ impl<'a> Probe<'a> {
             client,
             awaits_reply: false,
             answered: trace::now(),
-            slow_commit: (0, Duration::ZERO),
+            slow_commit: None,
+            slowly_committed: Duration::ZERO,
             subscriber: None,
             heard: None,
             verdict: (String::new(), if asks_for_verdicts { Duration::ZERO } else { Duration::MAX }),
@@ -176,14 +179,14 @@ impl<'a> Probe<'a> {
 
     fn check_pause(&mut self, readiness: &Result<(), String>) {
         let members = self.run.cluster.members(self.machine.shard);
-        for status in members.iter().filter(|it| it.loses_packets()).filter_map(|it| it.status()) {
-            if status.role == Role::Leader && status.commit_index > self.slow_commit.0 {
-                self.slow_commit = (status.commit_index, trace::now());
-            }
+        let lossy = members.iter().filter(|it| it.loses_packets()).filter_map(|it| it.status());
+        let commit = lossy.filter(|it| it.role == Role::Leader).map(|it| it.commit_index).max();
+        if std::mem::replace(&mut self.slow_commit, commit).is_some_and(|before| commit > Some(before)) {
+            self.slowly_committed = trace::now();
         }
         let mut moments = Vec::from_iter(members.iter().map(|member| self.sound_since(member)));
         moments.sort_unstable();
-        let served = self.answered.max(self.slow_commit.1);
+        let served = self.answered.max(self.slowly_committed);
         let since = served.max(self.sound_since(&self.machine)).max(moments[members.len() / 2]);
         assert!(
             trace::now().saturating_sub(since) <= LIMIT,
