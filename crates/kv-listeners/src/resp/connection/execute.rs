@@ -201,12 +201,8 @@ impl ClientConnection<'_> {
         let asks_cluster = !self.has_newest_users || is(b"cluster") || is(b"config") || is(b"acl") || waits;
         let saves = is(b"save") || is(b"bgsave") || is(b"shutdown");
         let changes_login = is(b"auth") || is(b"hello") || is(b"reset");
-        asks_cluster
-            || is(b"hotkeys")
-            || saves
-            || changes_login
-            || is(b"readonly")
-            || (self.session.tracking.is_some() && is(b"client"))
+        let asks_nodes = is(b"hotkeys") || is(b"client") || is(b"sentinel");
+        asks_cluster || asks_nodes || saves || changes_login || is(b"readonly")
     }
 
     /// Has the node execute the first of some programs, or refuses them.

@@ -153,7 +153,11 @@ impl ClientConnection<'_> {
         };
         match users {
             Some(users) => self.take_users(&users),
-            None if self.is_stranger() => Err(access::NOT_READY.to_owned()),
+            None if self.is_stranger() => {
+                // Otherwise a write could pass after its `SELECT` or `MULTI` was refused.
+                self.session.pipeline.fail();
+                Err(access::NOT_READY.to_owned())
+            }
             None => Ok(()),
         }
     }

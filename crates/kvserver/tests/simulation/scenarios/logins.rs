@@ -221,16 +221,51 @@ fn a_node_that_starts_demands_no_password_that_the_cluster_has_dropped() {
 }
 
 #[test]
-fn the_waits_of_a_pipeline_for_the_users_count_towards_its_deadline() {
-    scenario(Layout { settings: "password=conf".to_owned(), ..Layout::default() }, |cluster| {
+fn the_wait_of_a_pipeline_for_the_users_ends_with_its_deadline() {
+    let settings = "password=conf request_timeout_ms=500".to_owned();
+    scenario(Layout { settings, ..Layout::default() }, |cluster| {
         let node = cluster.followers(0).remove(0);
         cluster.isolate(&node);
         restart(cluster, &node);
         // A part that the node reads later has a deadline of its own.
         network::set_splits(false);
         let (mut client, began) = (node.connect(), time::now());
-        assert_eq!(client.call(&["PING"; 20].join("\n")).error_code(), Some("NOTEXECUTED"));
-        assert!(time::now() - began < 6 * SECOND, "{:?}", time::now() - began);
+        assert!(client.call(&["PING"; 20].join("\n")).invites_retry());
+        assert!(time::now() - began < 3 * SECOND / 4, "{:?}", time::now() - began);
+    });
+}
+
+#[test]
+fn no_write_passes_after_a_node_that_starts_has_refused_its_select() {
+    scenario(Layout { settings: "password=conf".to_owned(), ..Layout::default() }, |cluster| {
+        let node = cluster.followers(0).remove(0);
+        node.kill();
+        assert_eq!(cluster.leader(0).connect().call("AUTH conf\nACL SETUSER default nopass").text(), "OK");
+        cluster.isolate(&node);
+        restart(cluster, &node);
+        network::set_splits(false);
+        let mut client = node.connect();
+        client.send("SELECT 1\nSET k v");
+        time::sleep(3 * SECOND / 2);
+        cluster.reconnect(&node);
+        assert!(client.reply().is_unavailable());
+        assert!(client.reply().is_unavailable());
+        cluster.await_health();
+        assert_eq!(node.connect().call("GET k"), Value::Null);
+    });
+}
+
+#[test]
+fn a_write_does_not_wait_for_a_later_question_to_a_silent_node() {
+    scenario(Layout::default(), |cluster| {
+        cluster.await_health();
+        let leader = cluster.leader(0);
+        let [mut writer, mut reader] = [leader.connect(), leader.connect()];
+        cluster.followers(0)[0].freeze();
+        network::set_splits(false);
+        writer.send("SET k v\nCLIENT LIST");
+        time::sleep(SECOND / 5);
+        assert_eq!(reader.call("GET k").text(), "v");
     });
 }
 
