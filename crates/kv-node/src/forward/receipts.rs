@@ -126,7 +126,7 @@ impl ReplyRecovery {
         deadline: Instant,
     ) -> Option<A> {
         let replica = self.group.replica.get()?;
-        let election_end = time::now() + self.group.leader_timeout();
+        let began = time::now();
         loop {
             if let Some(answers) = logged() {
                 return Some(answers);
@@ -135,7 +135,8 @@ impl ReplyRecovery {
             // After a stall this node has not missed a dead leader yet, so the leader must answer.
             let has_stayed = present == term
                 && leader.is_some()
-                && time::now() >= election_end
+                // This timeout follows the round trip, so it shrinks when a slow link has healed.
+                && time::now() >= began + self.group.leader_timeout()
                 && replica.read_point(deadline.min(time::now() + self.group.leader_timeout())).is_ok()
                 && replica.standing().1 == term;
             if has_stayed || self.group.is_stopping() || time::now() + PAUSE >= deadline {

@@ -188,6 +188,25 @@ fn a_follower_with_long_delays_does_not_keep_an_impaired_leader_in_office() {
 }
 
 #[test]
+fn a_write_that_is_lost_on_a_slow_link_is_given_up_soon_after_the_link_has_healed() {
+    with_preferred_leader(|cluster, leader, other| {
+        cluster.set_latency(other, &(SECOND / 5..=SECOND / 5));
+        longest_pause(other, BOUND);
+        let mut client = other.connect();
+        network::cut(&other.host, &leader.host);
+        client.send("INCR lost");
+        time::sleep(SECOND / 20);
+        cluster.reset_connections(other);
+        cluster.set_latency(other, &cluster.layout.latency);
+        cluster.reconnect(other);
+        let began = time::now();
+        assert_eq!(client.reply().error_code(), Some("UNKNOWN"));
+        println!("lost write: {:?}", time::now() - began);
+        assert!(time::now() - began < 3 * SECOND, "{:?}", time::now() - began);
+    });
+}
+
+#[test]
 fn a_leader_with_a_slow_disk_gives_way_for_good() {
     with_preferred_leader(|cluster, leader, other| {
         leader.disk().set_sync_latency(SECOND / 5, SECOND / 5);
