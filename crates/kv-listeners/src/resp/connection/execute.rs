@@ -3,7 +3,7 @@
 //! The requests become steps in their order: replies that are there already, and requests that the
 //! node executes together.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_node::group::{Answers, RequestOptions};
@@ -329,7 +329,7 @@ impl ClientConnection<'_> {
         if took.nanos < STALL_NANOS && !has_errors {
             self.session.pipeline.renew();
         } else {
-            self.note_trouble(&programs[..count], answers, start, took);
+            self.note_trouble(&programs[..count], answers, start);
         }
         if self.server.statistics.may_be_slow(took.nanos) {
             self.note_slow(batch, planned, [start, end], took);
@@ -348,12 +348,20 @@ impl ClientConnection<'_> {
 
     /// Notes answers that have taken long since `start`, or of which some are errors.
     #[cold]
-    fn note_trouble(&mut self, programs: &[Program], answers: &[Answer], start: Instant, took: Sample) {
+    fn note_trouble(&mut self, programs: &[Program], answers: &[Answer], start: Instant) {
         for (program, answer) in programs.iter().zip(answers) {
             self.note_answer(program, answer.as_ref().err());
         }
-        let has_stalled = took.nanos >= STALL_NANOS && !programs.iter().any(redis::runs_scripts);
-        if has_stalled && self.has_left_since(start) {
+        if !programs.iter().any(redis::runs_scripts) {
+            self.note_wait(start);
+        }
+    }
+
+    /// Refuses the rest of the pipeline if a request has stalled since `began`, and the client has left.
+    #[inline]
+    pub(super) fn note_wait(&mut self, began: Instant) {
+        let now = time::recent();
+        if now > began && now >= began + Duration::from_nanos(STALL_NANOS) && self.has_left_since(began) {
             self.session.pipeline.fail();
         }
     }

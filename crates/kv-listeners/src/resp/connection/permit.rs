@@ -153,11 +153,7 @@ impl ClientConnection<'_> {
         };
         match users {
             Some(users) => self.take_users(&users),
-            None if self.is_stranger() => {
-                // Otherwise a write could pass after its `SELECT` or `MULTI` was refused.
-                self.session.pipeline.fail();
-                Err(access::NOT_READY.to_owned())
-            }
+            None if self.is_stranger() => Err(access::NOT_READY.to_owned()),
             None => Ok(()),
         }
     }
@@ -183,17 +179,14 @@ impl ClientConnection<'_> {
     /// Refuses `PING` while commands on keys get `LOADING`, because probes rely on that. A Sentinel
     /// has no keys, and a transaction gets the refusal at its `EXEC`.
     #[inline(never)]
-    fn check_ping(&mut self) -> Result<(), String> {
+    fn check_ping(&self) -> Result<(), String> {
         let is_exempt = self.session.is_in_transaction()
             || self.server.ports.kind(self.connection.local.port()) == PortKind::Sentinel;
         if is_exempt || !self.server.node.cluster().is_some_and(|it| it.is_starting()) {
             return Ok(());
         }
-        // A library may resend the whole pipeline after this code, so the rest is refused.
-        let error = Error::refused(Refusal::Starting);
-        self.session.pipeline.note(Some(&error));
         // A probe that does its job is no failed request, so no metric counts it.
-        Err(reply::error_text(&error))
+        Err(reply::error_text(&Error::refused(Refusal::Starting)))
     }
 
     /// Whether nothing outside the session speaks against a row that was [permitted](Self::permit).

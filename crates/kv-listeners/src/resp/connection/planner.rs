@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use fiber_runtime::sync::Stock;
+use fiber_runtime::time;
 use kv_node::shards::Port;
 use kv_process::metrics::Sample;
 use kv_process::runtime::date::unix_time;
@@ -184,6 +185,10 @@ impl ClientConnection<'_> {
         redis::find(&words)
             .into_iter()
             .for_each(|spec| self.server.statistics.latencies.count_rejected(spec));
+        if error.starts_with("LOADING ") {
+            // Otherwise a write could pass after its `SELECT` or `MULTI` was refused.
+            self.session.pipeline.fail();
+        }
         let is_exec = words.len() > 0 && words.get(0).eq_ignore_ascii_case(b"exec");
         if is_exec {
             let reason = error.trim_start_matches("ERR ");
@@ -259,9 +264,15 @@ impl ClientConnection<'_> {
                 let server = self.server;
                 let connection = self.connection;
                 let session = &mut self.session;
+                let began = time::recent();
                 planned.reply(&mut self.output, |out| {
+                    let mark = out.mark();
                     local::execute(&mut Context { server, connection, session, out }, spec, words);
+                    if out.first_code_since(mark) == Some("LOADING") {
+                        session.pipeline.fail();
+                    }
                 });
+                self.note_wait(began);
                 planned.has_run_local = true;
                 let is_large = planned.local_bytes + self.output.len() >= SMALL_BYTES;
                 return if is_large { Next::Send } else { Next::Request };
@@ -270,8 +281,10 @@ impl ClientConnection<'_> {
             Run::Watch if self.session.is_in_transaction() => "ERR WATCH inside MULTI is not allowed",
             Run::Watch => return Next::Watch(spec),
             Run::Exec => {
+                let began = time::recent();
                 match self.session.take_transaction(self.server, self.connection, &self.memory.account) {
                     Ok(Taken { program, parts, mut shown, charge }) => {
+                        self.note_wait(began);
                         planned.charges.push(charge);
                         planned.needs_review |=
                             parts.iter().filter_map(Part::command).any(|spec| self.needs_review(spec));

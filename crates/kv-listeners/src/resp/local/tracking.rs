@@ -63,7 +63,12 @@ pub(super) fn tracking(context: &mut Context<'_>, words: Arguments<'_>) {
             context.server.registrar.need_all();
             context.out.ok();
         }
-        Err(error) => context.out.error(&error),
+        Err(error) => {
+            if error.starts_with("TRYAGAIN ") {
+                context.session.pipeline.fail();
+            }
+            context.out.error(&error);
+        }
     }
 }
 

@@ -121,6 +121,43 @@ fn no_write_starts_for_a_client_that_has_left_during_an_election() {
 }
 
 #[test]
+fn no_write_starts_for_a_client_that_has_left_during_a_question_to_a_silent_node() {
+    for pipeline in ["CLIENT LIST\nINCR k", "MULTI\nINCR k\nCLIENT LIST\nEXEC"] {
+        scenario(layout(1, "request_timeout_ms=3000"), move |cluster| {
+            cluster.await_health();
+            let leader = cluster.leader(0);
+            let [mut patient, mut hasty] = [leader.connect(), leader.connect()];
+            cluster.followers(0)[0].freeze();
+            patient.send(pipeline);
+            hasty.send(pipeline);
+            drop(hasty);
+            time::sleep(5 * SECOND);
+            assert_eq!(leader.connect().call("GET k").number(), 1, "{pipeline}");
+        });
+    }
+}
+
+#[test]
+fn no_write_overtakes_tracking_that_a_lagging_node_has_refused() {
+    scenario(layout(1, ""), |cluster| {
+        cluster.await_health();
+        let node = cluster.followers(0).remove(0);
+        let [mut client, mut writer] = [node.connect(), cluster.leader(0).connect()];
+        client.call("HELLO 3");
+        node.disk().set_sync_latency(30 * SECOND, 30 * SECOND);
+        for _ in 0..10 {
+            writer.call("INCR other");
+            time::sleep(SECOND);
+        }
+        network::set_splits(false);
+        client.send("CLIENT TRACKING ON\nSET k v");
+        assert!(client.reply().is_unavailable());
+        assert!(client.reply().is_unavailable());
+        assert_eq!(writer.call("GET k"), Value::Null);
+    });
+}
+
+#[test]
 fn a_healthy_cluster_serves_a_client_that_sends_and_closes() {
     scenario(layout(2, ""), |cluster| {
         shard_of_k(cluster);

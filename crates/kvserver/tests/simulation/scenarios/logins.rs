@@ -236,23 +236,29 @@ fn the_wait_of_a_pipeline_for_the_users_ends_with_its_deadline() {
 }
 
 #[test]
-fn no_write_passes_after_a_node_that_starts_has_refused_its_select() {
-    scenario(Layout { settings: "password=conf".to_owned(), ..Layout::default() }, |cluster| {
-        let node = cluster.followers(0).remove(0);
-        node.kill();
-        assert_eq!(cluster.leader(0).connect().call("AUTH conf\nACL SETUSER default nopass").text(), "OK");
-        cluster.isolate(&node);
-        restart(cluster, &node);
-        network::set_splits(false);
-        let mut client = node.connect();
-        client.send("SELECT 1\nSET k v");
-        time::sleep(3 * SECOND / 2);
-        cluster.reconnect(&node);
-        assert!(client.reply().is_unavailable());
-        assert!(client.reply().is_unavailable());
-        cluster.await_health();
-        assert_eq!(node.connect().call("GET k"), Value::Null);
-    });
+fn no_write_overtakes_a_command_that_a_node_has_refused_while_it_starts() {
+    for first in ["SELECT 1", "HELLO 3"] {
+        scenario(Layout { settings: "password=conf".to_owned(), ..Layout::default() }, move |cluster| {
+            let node = cluster.followers(0).remove(0);
+            node.kill();
+            assert_eq!(
+                cluster.leader(0).connect().call("AUTH conf\nACL SETUSER default nopass").text(),
+                "OK"
+            );
+            cluster.isolate(&node);
+            restart(cluster, &node);
+            network::set_splits(false);
+            let mut client = node.connect();
+            client.send(&format!("{first}\nSET k v"));
+            // `HELLO` is refused at once, and other commands after a second.
+            time::sleep(if first == "HELLO 3" { SECOND / 10 } else { 3 * SECOND / 2 });
+            cluster.reconnect(&node);
+            assert!(client.reply().is_unavailable(), "{first}");
+            assert!(client.reply().is_unavailable(), "{first}");
+            cluster.await_health();
+            assert_eq!(node.connect().call("GET k"), Value::Null);
+        });
+    }
 }
 
 #[test]
