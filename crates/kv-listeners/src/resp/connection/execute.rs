@@ -357,7 +357,7 @@ impl ClientConnection<'_> {
         }
     }
 
-    /// Refuses the rest of the pipeline if a request has stalled since `began`, and the client has left.
+    /// Refuses the rest of the pipeline if its client has left during a stall since `began`.
     #[inline]
     pub(super) fn note_wait(&mut self, began: Instant) {
         let now = time::recent();
