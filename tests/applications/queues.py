@@ -27,6 +27,8 @@ from steps import PATIENCE, run
 
 # How long a step waits for its job before it is retried with a new job, in seconds.
 JOB_TIMEOUT = 5
+# How long a worker may take to exit after a fatal error, in seconds.
+EXIT_TIMEOUT = 5
 
 
 def wait(look: Callable[[], bool], seconds: float) -> bool:
@@ -67,6 +69,9 @@ class Worker:
                     self.runs[line.split()[1]] += 1
                 else:
                     self.log.append(f"    {line}")
+                    # Celery exits after this line. It hangs instead if a child fills the pipe of results, which is no longer read.
+                    if "Unrecoverable error" in line:
+                        threading.Timer(EXIT_TIMEOUT, self.process.kill).start()
             status = self.process.wait()
             if self.is_stopped:
                 return
