@@ -14,8 +14,8 @@
 
 use super::{Read, Request, Write};
 
-/// The version of this program. 10 is that of 0.6.0: raise it for a request of a later release.
-pub const APPLICATION_VERSION: u16 = 10;
+/// The version of this program. Release 0.6.0 has version 10.
+pub const APPLICATION_VERSION: u16 = 11;
 
 /// The version of programs that do not report theirs.
 pub const FIRST_APPLICATION_VERSION: u16 = 1;
