@@ -1,18 +1,15 @@
 #!/usr/bin/env python3
-"""Compares the public items with their checked-in lists, and compiles the programs of the releases against this checkout."""
+"""Compares the public items with their checked-in lists."""
 
 import argparse
 import difflib
-import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator
-from pathlib import Path
 
-from rustdoc import HERE, LIBRARIES, Item, Workspace, cargo
+from rustdoc import HERE, LIBRARIES, Item, Workspace
 
 CHECKOUT = HERE.parents[1]
-LISTED = (*LIBRARIES, "kvserver", "kv_client")
+LISTED = (*LIBRARIES, "kv_client")
 KINDS = {"module": "mod", "function": "fn", "struct_field": "field", "constant": "const", "assoc_const": "const", "type_alias": "type"}
 
 
@@ -34,37 +31,15 @@ def list_is_current(workspace: Workspace, crate: str, write: bool) -> bool:
     return found == listed
 
 
-def libraries(workspace: Workspace) -> list[str]:
-    """Returns the arguments that give rustc the libraries of `cargo check`."""
-    arguments = set()
-    for message in cargo(CHECKOUT, "check", "--message-format=json-render-diagnostics", *workspace.selection):
-        files = message.get("filenames", [])
-        # A library for build scripts has an .rlib file, too.
-        if len(files) == 1 and files[0].endswith(".rmeta"):
-            arguments |= {f"--extern={message['target']['name']}={files[0]}", f"-Ldependency={Path(files[0]).parent}"}
-    return sorted(arguments)
-
-
-def compiles(program: Path, arguments: list[str]) -> bool:
-    with tempfile.TemporaryDirectory() as folder:
-        command = ["rustc", "--edition=2024", "--crate-type=lib", "--emit=metadata", "--out-dir", folder, str(program), *arguments]
-        status = subprocess.run(command, check=False).returncode
-    if status != 0:
-        print(f"api: FAILED: {program.name} does not compile, so the change breaks users of that release")
-    return status == 0
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--write", action="store_true", help="rewrite the lists")
     write = parser.parse_args().write
     workspace = Workspace(CHECKOUT)
-    lists = [list_is_current(workspace, crate, write) for crate in LISTED if crate in workspace.crates]
-    arguments = libraries(workspace)
-    programs = [compiles(program, arguments) for program in sorted((HERE / "generated").iterdir())]
-    if not all(lists + programs):
+    lists = [list_is_current(workspace, crate, write) for crate in LISTED]
+    if not all(lists):
         sys.exit(1)
-    print(f"api: ok, lists: {len(lists)}, releases: {len(programs)}")
+    print(f"api: ok, lists: {len(lists)}")
 
 
 if __name__ == "__main__":

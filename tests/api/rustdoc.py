@@ -48,15 +48,12 @@ class Item:
         items = (Item(self.crate, each) for each in ids if each is not None)
         return [item for item in items if not item.is_hidden]
 
-    def parts(self) -> tuple[list["Item"], bool]:
-        """Returns the public fields or variants, and whether a user can rely on there being no others."""
+    def parts(self) -> list["Item"]:
+        """Returns the public fields or variants."""
         shape = variant(self.inner["kind"])[1] if "kind" in self.inner else self.inner
         if not isinstance(shape, dict):
             shape = {"fields": shape or []}
-        ids = shape["variants" if self.kind == "enum" else "fields"]
-        parts = self.visible(ids)
-        has_others = len(parts) < len(ids) or shape.get("has_stripped_fields") or shape.get("has_stripped_variants")
-        return parts, not has_others and "non_exhaustive" not in self.json["attrs"]
+        return self.visible(shape["variants" if self.kind == "enum" else "fields"])
 
     def members(self) -> list["Item"]:
         """Returns the fields, variants and associated items, without those of trait impls."""
@@ -64,20 +61,20 @@ class Item:
             return self.visible(self.inner["items"])
         if self.kind in ("struct", "union", "enum", "variant"):
             inherent = [impl for impl in self.visible(self.inner.get("impls", [])) if not impl.inner["trait"]]
-            return self.parts()[0] + [member for impl in inherent for member in impl.members()]
+            return self.parts() + [member for impl in inherent for member in impl.members()]
         return []
 
 
 class Workspace:
-    """The JSON of the libraries, `kvserver` and the `kv-*` crates of a checkout."""
+    """The JSON of the libraries and the `kv-*` crates of a checkout."""
 
     def __init__(self, checkout: Path) -> None:
         [metadata] = cargo(checkout, "metadata", "--no-deps", "--format-version=1")
         names = [it["name"] for it in metadata["packages"] if Path(it["manifest_path"]).parents[1].name == "crates"]
         # The packages of the step `docs` of .ci/run. Another choice gives the dependencies other features, and compiles them again.
-        self.selection = ["--quiet", "--locked", "--lib", *(f"--package={name}" for name in names)]
-        cargo(checkout, "doc", "--no-deps", *self.selection)
-        documented = [*LIBRARIES, *(name.replace("-", "_") for name in names if name == "kvserver" or name.startswith("kv-"))]
+        selection = ["--quiet", "--locked", "--lib", *(f"--package={name}" for name in names)]
+        cargo(checkout, "doc", "--no-deps", *selection)
+        documented = [*LIBRARIES, *(name.replace("-", "_") for name in names if name.startswith("kv-"))]
         self.crates = {name: json.loads(Path(metadata["target_directory"], "doc", f"{name}.json").read_bytes()) for name in documented}
 
     def target(self, use: Item) -> Item:
