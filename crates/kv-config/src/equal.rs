@@ -1,22 +1,12 @@
 //! The keys that must be equal on all nodes, and their values in the form in which nodes compare
 //! them.
-//!
-//! The description of a key says whether it is one of them, so the reference and the comparison
-//! cannot disagree.
 
 use kv_process::sorting::SharedSort as _;
 
+pub use crate::settings::Scope;
 use crate::settings::{KEYS, Key};
 use crate::stored::POLICY_SETTING;
 use crate::{ClusterSecret, Password, Settings};
-
-/// The nodes on which a key must be equal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
-    Shard,
-    /// The nodes of all shards.
-    Store,
-}
 
 /// A key that must be equal on several nodes. It has no `Debug`, because its value may be secret.
 #[derive(Clone)]
@@ -27,16 +17,11 @@ pub struct SharedSetting {
     pub value: String,
 }
 
-fn scope(key: &Key) -> Option<Scope> {
-    let (_, rest) = key.why.split_once("Equal on all nodes")?;
-    Some(if rest.starts_with(" of a shard") { Scope::Shard } else { Scope::Store })
-}
-
 impl Settings {
     /// Returns the keys that must be equal, with the `password` and the `secret` that are in use.
     pub fn shared(&self, password: &Password, secret: &ClusterSecret) -> Vec<SharedSetting> {
         let setting = |(key, shown): (&Key, String)| {
-            let scope = scope(key)?;
+            let scope = key.equal_in?;
             let value = match key.name {
                 "password" => password.reveal().unwrap_or_default().to_owned(),
                 "cluster_secret" => {
@@ -78,7 +63,16 @@ mod tests {
     }
 
     #[test]
-    fn each_key_that_the_reference_calls_equal_has_a_value_of_its_own() {
+    fn the_description_of_a_key_names_the_nodes_that_compare_it() {
+        for key in KEYS {
+            let said =
+                key.why.split_once("Equal on all nodes").map(|(_, rest)| rest.starts_with(" of a shard"));
+            assert_eq!(said, key.equal_in.map(|scope| scope == Scope::Shard), "{}", key.name);
+        }
+    }
+
+    #[test]
+    fn each_key_that_must_be_equal_has_a_value_of_its_own() {
         let changes = [
             ("cluster=a", "cluster=b"),
             ("password=a", "password=A"),
@@ -94,7 +88,7 @@ mod tests {
             ("", "maxmemory_policy=allkeys-lru"),
             ("", "max_frame_bytes=1GiB"),
         ];
-        let marked = KEYS.iter().filter(|key| key.why.to_lowercase().contains("equal on all"));
+        let marked = KEYS.iter().filter(|key| key.equal_in.is_some());
         let marked = Vec::from_iter(marked.map(|key| vec![key.name]));
         assert_eq!(Vec::from_iter(changes.map(|(one, other)| differing(one, other))), marked);
     }

@@ -37,13 +37,24 @@ pub struct Key {
     pub unit: &'static str,
     /// What it does and why one would change it.
     pub why: &'static str,
+    /// The nodes that must have the same value, and [compare](crate::equal) it.
+    pub equal_in: Option<Scope>,
+}
+
+/// The nodes on which a key must be equal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// The nodes of one shard.
+    Shard,
+    /// The nodes of all shards.
+    Store,
 }
 
 /// Makes [`Settings`] and the list of keys from the table.
 macro_rules! settings {
     ($(
-        $field:ident : $type:ty = $default:literal, $unit:literal, $parse:expr, $why:literal;
-        $( + $later:ident : $later_type:ty = $later_default:literal, $later_unit:literal, $later_parse:expr, $later_why:literal; )*
+        $field:ident : $type:ty = $default:literal, $unit:literal, $parse:expr, $why:literal $(, equal in $scope:ident)?;
+        $( + $later:ident : $later_type:ty = $later_default:literal, $later_unit:literal, $later_parse:expr, $later_why:literal $(, equal in $later_scope:ident)?; )*
     )*) => {
         /// Everything in a configuration but the nodes' addresses. Fields are named as their keys.
         #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,8 +72,8 @@ macro_rules! settings {
 
         /// All keys but those of nodes, in the order of the reference.
         pub const KEYS: &[Key] = &[$(
-            Key { name: stringify!($field), default: $default, unit: $unit, why: $why },
-            $( Key { name: stringify!($later), default: $later_default, unit: $later_unit, why: $later_why }, )*
+            Key { name: stringify!($field), default: $default, unit: $unit, why: $why, equal_in: [$(Some(Scope::$scope),)? None][0] },
+            $( Key { name: stringify!($later), default: $later_default, unit: $later_unit, why: $later_why, equal_in: [$(Some(Scope::$later_scope),)? None][0] }, )*
         )*];
 
         impl Default for Settings {
@@ -102,14 +113,14 @@ macro_rules! settings {
 }
 
 /// Gives the table of keys to a macro. Every new key needs a `+` before its row: the released
-/// `Settings` cannot get more fields. Nodes [compare](crate::equal) a key whose description says
-/// "Equal on all nodes".
+/// `Settings` cannot get more fields. A row that ends with `equal in Shard` or `equal in Store`
+/// sets [`Key::equal_in`].
 #[macro_export]
 macro_rules! with_keys { ($make:ident) => { $make! {
     data: PathBuf = "data", "directory", path,
         "Where nodes keep their logs and snapshots, each in its own data directory node-ID, which is created if it is missing. Relative to the working directory. The flag --data sets it as well.";
     cluster: String = "moon", "text", text,
-        "The name of the cluster. Equal on all nodes of a shard: messages of nodes with another name are refused. Give each cluster its own if their addresses may ever get mixed up.";
+        "The name of the cluster. Equal on all nodes of a shard: messages of nodes with another name are refused. Give each cluster its own if their addresses may ever get mixed up.", equal in Shard;
     sync: SyncMode = "full", "full or none", choice,
         "Whether writes are fsynced before they are acknowledged. With none a power failure loses acknowledged writes: for experiments only, and refused unless unsafe_no_sync is on.";
     unsafe_no_sync: bool = "off", "on or off", switch,
@@ -129,11 +140,11 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     tls_clients: TlsClients = "nodes", "nodes, all or none", choice,
         "Who must present a client certificate (mutual TLS). With nodes these are the other nodes and kvctl, with all also Redis and HTTP clients. With none any machine that reaches the ports can read and write all data.";
     password: Password = "", "text", Password::read,
-        "Redis clients must give this password, with AUTH or in their URL. It belongs to the user default. Equal on all nodes. Other users of the machine may see the environment and the flags of a program, so password_file is the better place.";
+        "Redis clients must give this password, with AUTH or in their URL. It belongs to the user default. Equal on all nodes. Other users of the machine may see the environment and the flags of a program, so password_file is the better place.", equal in Store;
     password_file: Option<PathBuf> = "", "file", file,
         "A file whose first line is the password, as it stands: quotes, # and $ belong to it. It is read when the node starts, and when SIGHUP reloads its settings.";
     + cluster_secret: ClusterSecret = "", "text, or up to four separated by commas", ClusterSecret::read,
-        "Requires authentication on the peer port. Nodes prove the secret to each other without sending it, kvctl with this file is an administrator, and other clients log in as users. Equal on all nodes, and at least 16 random characters. To turn it on node by node, restart each with NEW,none and then with NEW. To rotate it, restart each with OLD,NEW and then with NEW.";
+        "Requires authentication on the peer port. Nodes prove the secret to each other without sending it, kvctl with this file is an administrator, and other clients log in as users. Equal on all nodes, and at least 16 random characters. To turn it on node by node, restart each with NEW,none and then with NEW. To rotate it, restart each with OLD,NEW and then with NEW.", equal in Store;
     + cluster_secret_file: Option<PathBuf> = "", "file", file,
         "A file with the cluster secret; one a line if there are several. It is read when the node starts.";
     protected_mode: bool = "off", "on or off", switch,
@@ -159,19 +170,19 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     + resp_tls_v13_only: bool = "off", "on or off", switch,
         "Whether resp_tls_port rejects clients that use TLS 1.2.";
     + rename_commands: Renames = "", "pairs of a command and its new name, separated by blanks", str::parse,
-        "Renames commands for Redis clients and scripts, as rename-command of Redis. An empty name in quotes disables a command. It does not apply to kvctl and the Rust client. Equal on all nodes.";
+        "Renames commands for Redis clients and scripts, as rename-command of Redis. An empty name in quotes disables a command. It does not apply to kvctl and the Rust client. Equal on all nodes.", equal in Store;
     + hello_server: String = "moon", "text", text,
         "What HELLO returns as the name of the server. Set it to redis for clients that check it, as redis-py does before it enables client-side caching.";
     + strict_ports: bool = "off", "on or off", switch,
-        "Whether each port has one identity: a standalone Redis, a node of a Redis Cluster, or a Sentinel. With off the Redis port answers as all three, so some libraries choose a wrong mode. With on, Redis Cluster clients need the cluster port, and Sentinel clients need sentinel_port_offset. Equal on all nodes.";
+        "Whether each port has one identity: a standalone Redis, a node of a Redis Cluster, or a Sentinel. With off the Redis port answers as all three, so some libraries choose a wrong mode. With on, Redis Cluster clients need the cluster port, and Sentinel clients need sentinel_port_offset. Equal on all nodes.", equal in Store;
     + cluster_port_offset: u16 = "10000", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
-        "With strict_ports or with shards, each node also listens for Redis Cluster clients: on the port of nodeNresp plus this. 0 opens no such listener. Equal on all nodes of a shard.";
+        "With strict_ports or with shards, each node also listens for Redis Cluster clients: on the port of nodeNresp plus this. 0 opens no such listener. Equal on all nodes of a shard.", equal in Shard;
     + sentinel_port_offset: u16 = "0", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
-        "Each node also listens as a Sentinel: on the port of nodeNresp plus this. Without strict_ports, clients that do not check the mode of a Sentinel can also ask the Redis port. 0 opens no such listener. Equal on all nodes of a shard.";
+        "Each node also listens as a Sentinel: on the port of nodeNresp plus this. Without strict_ports, clients that do not check the mode of a Sentinel can also ask the Redis port. 0 opens no such listener. Equal on all nodes of a shard.", equal in Shard;
     + replica_port_offset: u16 = "0", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
-        "Each node also listens as a replica: on the port of nodeNresp plus this. SENTINEL REPLICAS lists these ports, for clients that read from replicas. 0 opens no such listener, and lists no replicas. Equal on all nodes of a shard.";
+        "Each node also listens as a replica: on the port of nodeNresp plus this. SENTINEL REPLICAS lists these ports, for clients that read from replicas. 0 opens no such listener, and lists no replicas. Equal on all nodes of a shard.", equal in Shard;
     + preferred_zone: Option<String> = "", "the nodeNzone of some node, none for no preference", zone,
-        "The zone whose voters lead whenever one of them is up and keeps up. Choose the one with the clients that write most. Equal on all nodes of a shard.";
+        "The zone whose voters lead whenever one of them is up and keeps up. Choose the one with the clients that write most. Equal on all nodes of a shard.", equal in Shard;
     tick_ms: Duration = "10", "milliseconds, 1 to 1000", milliseconds(1, 1_000),
         "The clock of the Raft core: heartbeats and election timeouts are multiples of it. Smaller costs CPU time while idle, larger makes timeouts coarser.";
     heartbeat_ms: Duration = "50", "milliseconds, 1 to 10000", milliseconds(1, 10_000),
@@ -179,7 +190,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     election_ms: Duration = "300", "milliseconds, 10 to 60000", milliseconds(10, 60_000),
         "The election timeout: a follower without a leader starts an election after a random time between this and twice this. Smaller means faster failover, larger means fewer needless elections when disks or networks stall. At least three heartbeats. On high-latency links the timeout grows with the measured RTT.";
     read_mode: LeaseUse = "quorum", "quorum, on_request or lease", choice,
-        "How the leader keeps reads linearizable. With quorum it asks a majority (ReadIndex), and does not depend on clocks. With lease a majority promises to elect no other leader for four fifths of election_ms, and reads cost no messages. That is safe if no clock runs over 10 % faster or slower than real time, and if the clock of a virtual machine keeps running while the machine is paused. With on_request it asks a majority, except for clients that want the lease. Equal on all nodes of a shard. Before you lower election_ms, go back to quorum on all nodes.";
+        "How the leader keeps reads linearizable. With quorum it asks a majority (ReadIndex), and does not depend on clocks. With lease a majority promises to elect no other leader for four fifths of election_ms, and reads cost no messages. That is safe if no clock runs over 10 % faster or slower than real time, and if the clock of a virtual machine keeps running while the machine is paused. With on_request it asks a majority, except for clients that want the lease. Equal on all nodes of a shard. Before you lower election_ms, go back to quorum on all nodes.", equal in Shard;
     forward: bool = "on", "on or off", switch,
         "Whether followers forward requests to the leader. Off: they refuse them and name the leader, which only cluster-aware clients follow.";
     request_timeout_ms: Duration = "5000", "milliseconds, 10 to 600000", milliseconds(10, 600_000),
@@ -231,7 +242,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     max_backlog_bytes: usize = "1GiB", "bytes, 1MiB to 1TiB", bytes(1 << 20, 1 << 40),
         "Most bytes of requests and replies that wait for all Redis clients of a node together. memory_budget limits them, too.";
     max_memory: usize = "0", "bytes, 0 for no limit", bytes(0, 1 << 46),
-        "Most memory for keys and values. At the limit the leader refuses commands that may need more, and accepts those that remove keys. Nothing is evicted unless maxmemory_policy asks for it. A node needs 1.5 times this, and memory_budget, and 72 MiB. If the key is left out in a container, it follows the memory limit of the cgroup. Equal on all nodes of a shard, because the value of the leader applies.";
+        "Most memory for keys and values. At the limit the leader refuses commands that may need more, and accepts those that remove keys. Nothing is evicted unless maxmemory_policy asks for it. A node needs 1.5 times this, and memory_budget, and 72 MiB. If the key is left out in a container, it follows the memory limit of the cgroup. Equal on all nodes of a shard, because the value of the leader applies.", equal in Shard;
     + memory_budget: usize = "0", "bytes, at least 8MiB; 0 follows max_memory", bytes(0, 1 << 46),
         "Most memory for all that is not data: requests, replies, scripts, subscribers, tracking, the end of the log, the history for watches. At the limit the command or the client that holds the most is refused or disconnected. With 0 it is a quarter of max_memory and at least 128 MiB, or 2 GiB without max_memory. Raise it for very large replies, or for many clients with large values.";
     + container_memory_percent: usize = "100", "0 to 100", count(0, 100),
@@ -239,7 +250,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     + activedefrag: bool = "on", "on or off", switch,
         "Whether the node defragments its memory when the resident size exceeds what it counts. Without that, values that change in size can take several times max_memory. CONFIG SET activedefrag changes it for one node, until its restart.";
     + maxmemory_policy: Option<Stored> = "", "a policy of Redis, empty for noeviction", declared("maxmemory-policy"),
-        "Which keys are evicted at max_memory, such as allkeys-lru. This key and the next eight are settings of CONFIG SET. A value of CONFIG SET or of a restore takes precedence over the file, also after a restart. CONFIG SET with the value of the file makes the file apply again. Equal on all nodes.";
+        "Which keys are evicted at max_memory, such as allkeys-lru. This key and the next eight are settings of CONFIG SET. A value of CONFIG SET or of a restore takes precedence over the file, also after a restart. CONFIG SET with the value of the file makes the file apply again. Equal on all nodes.", equal in Store;
     + notify_keyspace_events: Option<Stored> = "", "letters of Redis, empty for none", declared("notify-keyspace-events"),
         "The classes of keyspace notifications, such as Ex for expired keys.";
     + slowlog_log_slower_than: Option<Stored> = "", "microseconds, -1 for never, empty for 10000", declared("slowlog-log-slower-than"),
@@ -259,7 +270,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     max_inflight_bytes: usize = "256MiB", "bytes, 1MiB to 16GiB", bytes(1 << 20, 16 << 30),
         "Bytes of writes appended by a leader and not yet committed; beyond it writes are refused as overloaded.";
     max_frame_bytes: usize = "64MiB", "bytes, 1MiB to 1GiB", bytes(1 << 20, 1 << 30),
-        "Largest frame on the peer port. Equal on all nodes, and at least twice max_command_bytes.";
+        "Largest frame on the peer port. Equal on all nodes, and at least twice max_command_bytes.", equal in Store;
     max_key_bytes: usize = "64KiB", "bytes, 1 to 64KiB", bytes(1, MAX_KEY_BYTES),
         "Longest key that is accepted.";
     max_value_bytes: usize = "8MiB", "bytes, 1 to 48MiB", bytes(1, 48 << 20),

@@ -25,8 +25,8 @@ use kv_values::rdb::Target;
 /// Makes the two released halves of the settings, and their conversions.
 macro_rules! released {
     ($(
-        $field:ident : $type:ty = $default:literal, $unit:literal, $parse:expr, $why:literal;
-        $( + $later:ident : $later_type:ty = $later_default:literal, $later_unit:literal, $later_parse:expr, $later_why:literal; )*
+        $field:ident : $type:ty = $default:literal, $unit:literal, $parse:expr, $why:literal $(, equal in $scope:ident)?;
+        $( + $later:ident : $later_type:ty = $later_default:literal, $later_unit:literal, $later_parse:expr, $later_why:literal $(, equal in $later_scope:ident)?; )*
     )*) => {
         /// Everything in a configuration but the nodes' addresses. Fields are named as their keys.
         /// Keys that 0.2.0 did not have are in [`Settings::later`].
