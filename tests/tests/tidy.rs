@@ -94,9 +94,7 @@ fn files(folder: &str, extension: &str) -> Vec<Source> {
 
 fn sources() -> Vec<Source> {
     let all = ["crates", "bench", "tests"].iter().flat_map(|folder| files(folder, "rs"));
-    // The programs of released versions stay as they were written.
-    let is_frozen = |path: &str| path.contains("/generated/") || path.starts_with("tests/compat/");
-    let found: Vec<Source> = all.filter(|source| !is_frozen(&source.path)).collect();
+    let found: Vec<Source> = all.filter(|source| !source.path.contains("/generated/")).collect();
     assert!(found.len() > 10, "found only {} source files", found.len());
     found
 }
