@@ -14,12 +14,14 @@ use kv_node::topology::inquiries::Inquiries;
 use kv_process::background::Job;
 use kv_process::runtime::{at_once, spawn_for};
 use kv_protocol::slots::{
-    self, Action, Breach, BreachKind, Correction, FIRST_SHARD, Facts, Map, Ownership, PERMIT_TIME, Routes,
-    ShardId, Slots, Standing, Step, Witness,
+    self, Action, Breach, BreachKind, Correction, FIRST_SHARD, Facts, Map, PERMIT_TIME, Routes, ShardId,
+    Slots, Step, Witness,
 };
 
-/// Pause between two audits, and the same while there is something to do.
+/// The pause between two audits.
 const PERIOD: Duration = Duration::from_secs(1);
+
+/// The pause between two audits while a repair is in progress.
 const BUSY_PERIOD: Duration = Duration::from_millis(250);
 
 /// Time for an answer to an inquiry.
@@ -29,10 +31,11 @@ const ANSWER_TIME: Duration = Duration::from_secs(1);
 /// one that a recovered shard 0 has never heard of needs time to call.
 const CONFIRM_TIME: Duration = Duration::from_secs(2);
 
-/// From a revision of the map until the shards are aligned. It leaves room for clocks that drift.
+/// The wait between a revision of the map and the alignment of the shards. It leaves
+/// room for clocks that drift.
 const FENCE_TIME: Duration = PERMIT_TIME.saturating_add(Duration::from_millis(500));
 
-/// Since when some things have been seen without a break.
+/// The time since which each key has been seen in every audit.
 struct Sightings<K>(BTreeMap<K, Instant>);
 
 impl<K: Ord> Sightings<K> {
@@ -52,7 +55,7 @@ impl<K: Ord> Sightings<K> {
 struct Audits<'a> {
     auditor: &'a Auditor,
     breaches: Sightings<(BreachKind, ShardId)>,
-    /// By their numbers.
+    /// The repairs in progress, by their numbers.
     repairs: Sightings<u64>,
     /// The breaches that the log has reported.
     logged: Vec<Breach>,
@@ -204,36 +207,12 @@ impl Auditor {
         own.foreign.map_or(Ok(()), |_| self.shards.perform_in(own.shard, &ShardTask::Clean(number)))
     }
 
-    /// A shard 0 with nodes of 0.3.0 repairs nothing. Then a recovered shard aligns itself with the
-    /// map, unless it has a part in the open move.
-    fn align_alone(&self, Routes { own, map }: &Routes) -> Result<(), String> {
-        let inquiry =
-            Inquiry { is_linearizable: true, map_after: Some(Default::default()), ..Inquiry::default() };
-        let Some(witness) = self.inquiries.testimony(&inquiry).into_witness() else { return Ok(()) };
-        let addresses = self.inquiries.addresses(map);
-        let addresses = addresses.iter().filter(|(id, _)| *id == FIRST_SHARD);
-        let answers =
-            self.inquiries.inquire_at(addresses, own, inquiry, self.group.call_deadline(ANSWER_TIME));
-        let mut older = answers
-            .into_iter()
-            .filter(|(_, it)| !it.is_upgraded && it.own.as_ref().is_some_and(Ownership::keeps_map));
-        let Some((leader, map)) = older.find_map(|(_, it)| it.leader.zip(it.map)) else { return Ok(()) };
-        let is_moving = map.moving.is_some_and(|open| [open.from, open.to].contains(&own.shard));
-        match map.shards.get(&own.shard).filter(|_| !is_moving) {
-            Some(shard) => self.align(&witness, &leader, map.finished, &shard.slots),
-            None => Err(Breach::new(BreachKind::Outdated, FIRST_SHARD, Slots::default()).message),
-        }
-    }
-
     /// Audits the shards whenever this node leads shard 0, until it stops.
     fn audit_shards(self: &Arc<Self>) {
         let mut audits = Audits::new(self);
         while !self.group.is_stopping() {
             let result = match self.group.store.routes().filter(|_| self.group.leads()) {
                 Some(routes) if routes.own.keeps_map() => audits.audit(&routes),
-                Some(routes) if routes.own.standing == Standing::Recovered => {
-                    self.align_alone(&routes).map(|()| PERIOD)
-                }
                 _ => {
                     audits = Audits::new(self);
                     Ok(PERIOD)

@@ -1,7 +1,6 @@
 //! The way of a change of the members or of the leadership to the leader. A change whose answer is
 //! lost is made again by the present leader.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -14,7 +13,6 @@ use kv_node::group::{Forwarding, Group, RequestOptions};
 use kv_node::members::{self, Change, Question, Roster};
 use kv_node::peers::connections::{Counted, Peers};
 use kv_node::peers::view::MemberView;
-use kv_protocol::command::since::{NAMES_SINCE, lowest_version};
 use kv_protocol::command::{Error, Refusal};
 use kv_protocol::wire::proto::{ChangeMemberRequest, KvMembersClient, MemberChange, TransferRequest};
 use kv_store::machine::KvMachine;
@@ -64,7 +62,7 @@ impl MemberChanges {
             let request = ChangeMemberRequest { no_forward: true, ..request.clone() };
             KvMembersClient::new(channel).change(&request, deadline).map(drop)
         };
-        let here = |replica: &Replica<KvMachine>| self.change_here(replica, request, deadline);
+        let here = |_: &Replica<KvMachine>| self.change_here(request, deadline);
         self.on_leader(request.no_forward, deadline, here, forward)
     }
 
@@ -113,17 +111,12 @@ impl MemberChanges {
         )?
     }
 
-    fn change_here(
-        &self,
-        replica: &Replica<KvMachine>,
-        request: &ChangeMemberRequest,
-        deadline: Instant,
-    ) -> Result<(), AttemptError> {
+    fn change_here(&self, request: &ChangeMemberRequest, deadline: Instant) -> Result<(), AttemptError> {
         let entry = request.member.clone().unwrap_or_default();
         let id = NodeId(entry.id);
         let change = match request.change() {
             MemberChange::Add => {
-                check_address(replica, &entry.rpc, deadline)?;
+                check_address(&entry.rpc, deadline)?;
                 if self.config.nodes.len() == 1 {
                     tracing::warn!(
                         target: "kvserver::admin::members",
@@ -190,15 +183,10 @@ fn outcome(attempt: Result<(), AttemptError>) -> Result<Result<(), Status>, Erro
     }
 }
 
-/// Refuses an address that some member could not use.
-fn check_address(replica: &Replica<KvMachine>, address: &str, deadline: Instant) -> Result<(), AttemptError> {
+/// Refuses an address that is malformed, or whose name cannot be looked up.
+fn check_address(address: &str, deadline: Instant) -> Result<(), AttemptError> {
     if !is_address(address) {
         return Err(refused(format!("{address:?} is not an address IP:PORT or NAME:PORT")));
-    }
-    if address.parse::<SocketAddr>().is_err() && lowest_version(&replica.members()) < NAMES_SINCE {
-        return Err(refused(format!(
-            "some members run version 0.1, which cannot look up {address:?}. Name an IP address, or upgrade them first"
-        )));
     }
     match with_deadline(deadline, || look_up(address)) {
         Ok(Ok(_)) => Ok(()),
@@ -223,9 +211,6 @@ fn from_leader(error: CallError) -> AttemptError {
     match error {
         CallError::Remote(status) if matches!(status.code(), Code::Application | Code::InvalidArgument) => {
             Failed::Final(status)
-        }
-        CallError::Remote(status) if matches!(status.code(), Code::UnknownService | Code::UnknownMethod) => {
-            refused("the leader runs 0.1.0, which cannot change members")
         }
         error => again(error),
     }

@@ -9,7 +9,6 @@ use kv_config::stored::{MEMORY_SETTING, POLICY_SETTING};
 use kv_node::forward::barrier::ReadBarrier;
 use kv_node::group::{Answer, Forwarding, Group, RequestOptions};
 use kv_node::shards::{self, Port, Shards};
-use kv_protocol::command::since::RESERVED_SINCE;
 use kv_protocol::command::{Call, Error, Program};
 use kv_store::keyspace::{RESERVED_DATABASE, reserved};
 
@@ -37,9 +36,6 @@ impl StoredSettings {
 
     /// See [`Execute::keep_settings`](kv_listeners::api::Execute::keep_settings).
     pub fn store_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {
-        if self.group.versions.common() < RESERVED_SINCE {
-            return Ok(false);
-        }
         let call = |&(name, value): &(&str, i64)| {
             let key = reserved::key(reserved::SETTING, name.as_bytes());
             // With the value of the conf file, the conf files decide again. Those of shards may

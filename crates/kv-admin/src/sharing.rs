@@ -13,9 +13,7 @@ use kv_archive::calls::{FIND, call};
 use kv_archive::format::{Name, Timeline};
 use kv_archive::idle::MARKER_PERIOD_MS;
 use kv_archive::objects::{check, if_whole, list_from};
-use kv_node::peers::full_status::FullStatus;
 use kv_protocol::slots::ShardId;
-use kv_protocol::wire::proto::{KvClient, StatusRequest};
 
 /// How long an object counts as evidence that the archive works.
 const SAMPLE_TIME: Duration = Duration::from_millis(MARKER_PERIOD_MS + 10_000);
@@ -89,8 +87,8 @@ impl Sharing {
         Ok(())
     }
 
-    /// Checks a node that is to join the store. While the archive fails for all, or if that node
-    /// runs a release before 0.5.0, it only needs the setting.
+    /// Checks a node that is to join the store. While the archive fails for all, that node only
+    /// needs the setting.
     ///
     /// # Errors
     /// The refusal.
@@ -103,19 +101,10 @@ impl Sharing {
         channel.wait_state(ChannelState::Healthy, deadline.min(time::now() + CONNECT_TIME));
         let sample = self.sample().map(|name| name.to_string());
         let problem = match call::<Option<String>>(channel, FIND, &sample, deadline) {
-            Ok(Some(problem)) => problem,
-            Ok(None) => problem_of_older(channel, deadline),
+            Ok(problem) => problem,
             Err(error) => Some(format!("it does not say whether it can read the archive: {error}")),
         };
         problem
             .map_or(Ok(()), |problem| Err(format!("the node at {address} cannot join: {problem}. {ADVICE}")))
-    }
-}
-
-fn problem_of_older(channel: &Channel, deadline: Instant) -> Option<String> {
-    let answer = KvClient::new(channel.clone()).status(&StatusRequest {}, deadline);
-    match answer.ok().and_then(|answer| serde_json::from_str::<FullStatus>(&answer.json).ok()) {
-        Some(status) => status.archive.is_none().then(|| "it has no `archive` setting".to_owned()),
-        None => Some("it does not report its status".to_owned()),
     }
 }

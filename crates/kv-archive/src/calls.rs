@@ -1,4 +1,4 @@
-//! The calling side of `KvArchive`, and what its JSON holds. Nodes before 0.5.0 do not have it.
+//! The calling side of `KvArchive`, and what its JSON holds.
 
 use std::time::Instant;
 
@@ -28,7 +28,7 @@ pub enum Order {
     Failed(String),
 }
 
-/// Calls a method. `None` means that the node runs a release before 0.5.0.
+/// Calls a method of the service.
 ///
 /// # Errors
 /// The call has failed.
@@ -37,14 +37,8 @@ pub fn call<T: DeserializeOwned>(
     method: &'static str,
     request: &impl Serialize,
     deadline: Instant,
-) -> Result<Option<T>, CallError> {
-    match channel.call(SERVICE, method, slots::encode(request), deadline) {
-        Err(CallError::Remote(status)) if status.code() == Code::UnknownService => Ok(None),
-        answer => {
-            let answer = serde_json::from_slice(&answer?);
-            answer
-                .map(Some)
-                .map_err(|error| CallError::Remote(Status::new(Code::Internal, error.to_string())))
-        }
-    }
+) -> Result<T, CallError> {
+    let answer = channel.call(SERVICE, method, slots::encode(request), deadline)?;
+    serde_json::from_slice(&answer)
+        .map_err(|error| CallError::Remote(Status::new(Code::Internal, error.to_string())))
 }

@@ -89,7 +89,7 @@ pub enum Kind {
         has_flush: bool,
     },
     /// A [pack](crate::pack), with its [longest pause](Name::pause_ms). Its name sorts just after
-    /// those of its objects, so a listing that misses them finds the pack. 0.4.0 ignores it.
+    /// those of its objects, so a listing that misses them finds the pack.
     Pack {
         after: Index,
         pause_ms: u64,
@@ -161,13 +161,13 @@ impl Timeline {
     }
 
     /// The name of the object which says that this timeline is a *branch*: the earlier timelines
-    /// of its group have entries that its history lacks. Release 0.4.0 ignores the object.
+    /// of its group have entries that its history lacks.
     pub fn branch_note(&self) -> String {
         self.folder() + "branch"
     }
 
     /// The name of the object which says that this timeline has a fork, and that an operator trusts
-    /// the later timelines. Release 0.4.0 ignores the object.
+    /// the later timelines.
     pub fn resolution_note(&self) -> String {
         self.folder() + "fork-resolved"
     }

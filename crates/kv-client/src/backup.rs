@@ -1,6 +1,6 @@
 //! Reads all keys of a cluster, and asks how many it can hold.
 
-use fiber_rpc::{CallError, Code};
+use fiber_rpc::CallError;
 use fiber_runtime::time;
 use kv_protocol::command::backend::Capacity;
 use kv_protocol::wire::Extent;
@@ -71,12 +71,12 @@ impl Clerk {
         Ok(())
     }
 
-    /// Asks a node what it takes. `None` if it runs a release that does not report that.
+    /// Asks a node for the limits of the cluster.
     ///
     /// # Errors
     /// No node answers.
     #[doc(hidden)]
-    pub fn capacity(&self) -> Result<Option<Capacity>, ClerkError> {
+    pub fn capacity(&self) -> Result<Capacity, ClerkError> {
         #[derive(serde::Deserialize)]
         struct Answer {
             capacity: Capacity,
@@ -90,7 +90,10 @@ impl Clerk {
                 .ask(|channel| KvClient::new(channel).status(&StatusRequest {}, deadline))
             {
                 Ok(status) => {
-                    return Ok(serde_json::from_str(&status.json).ok().map(|Answer { capacity }| capacity));
+                    let answer = serde_json::from_str(&status.json).map(|Answer { capacity }| capacity);
+                    return answer.map_err(|error| ClerkError::Invalid {
+                        message: format!("the node reports no limits: {error}"),
+                    });
                 }
                 Err(error) => attempts.note_silence(error.to_string()),
             }
@@ -101,7 +104,7 @@ impl Clerk {
     }
 
     /// Whether the cluster has shards, and these with their slots, memory and limits. A cluster
-    /// without shards lists itself, unless its release is before 0.3.0.
+    /// without shards lists itself.
     ///
     /// # Errors
     /// No node answers.
@@ -113,9 +116,6 @@ impl Clerk {
             let deadline = attempts.deadline.min(time::now() + self.shared.config.timeout / 2);
             match self.shared.endpoints.ask(|channel| shards::list(channel, deadline)) {
                 Ok(report) => return Ok((report.enabled, report.shards)),
-                Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
-                    return Ok((false, Vec::new()));
-                }
                 Err(error) => attempts.note_silence(error.to_string()),
             }
             if !attempts.pause() {

@@ -346,7 +346,7 @@ impl Clerk {
     /// Which members are up, as one node reports it. The leader has the newest report.
     ///
     /// # Errors
-    /// The node did not answer within an attempt's time, knows no leader, or is older than 0.3.0.
+    /// The node did not answer within an attempt's time, or knows no leader.
     pub fn health(&self, node: SocketAddr) -> Result<Health, ClerkError> {
         let deadline = time::now() + self.shared.config.attempt_timeout.min(self.shared.config.timeout);
         self.shared.endpoints.health(node, deadline)

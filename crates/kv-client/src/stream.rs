@@ -24,11 +24,12 @@ const SILENCE: Duration = SIGN_OF_LIFE.saturating_mul(30);
 
 /// What a stream reports. It begins with an epoch.
 pub(super) enum News {
-    /// The stream waits for the answer.
+    /// The slots of the shard from now on. The stream waits until the watch has answered.
     SlotEpoch(SlotEpoch, oneshot::Sender<()>),
-    /// With the revision that comes next.
+    /// Changes of keys, and the revision that comes next.
     Changes(Vec<Change>, u64),
-    /// The last news, if the revisions of the nodes continue nothing that the watch has seen.
+    /// The nodes belong to another cluster or shard now, so the revisions that the watch has seen
+    /// mean nothing there. The stream ends.
     OtherLog,
     Failed(WatchError),
 }
@@ -37,14 +38,15 @@ pub(super) struct Stream {
     pub(super) shard: ShardId,
     /// Says where the next call continues.
     pub(super) request: WatchRequest,
-    /// Until a revision is known: see [`AFTER_MOVE`].
+    /// The move of slots after which the stream begins, until a revision is known. See
+    /// [`AFTER_MOVE`].
     pub(super) after_move: Option<u64>,
     pub(super) news: channel::Sender<(ShardId, News)>,
 }
 
 /// How a call has ended without an error.
 enum End {
-    /// The watch wants no more.
+    /// The watch has stopped listening.
     Enough,
     Compacted {
         oldest: u64,
@@ -53,7 +55,7 @@ enum End {
     OtherShard,
     /// See [`News::OtherLog`].
     OtherLog,
-    /// The node has ended it, or says nothing.
+    /// The node has ended the call, or is silent. The text is the reason.
     Other(&'static str),
 }
 
@@ -99,7 +101,7 @@ impl Stream {
                 without = BTreeSet::new();
                 oldest = u64::MAX;
             }
-            // No deadline cuts a watch short, so its last end is the cause.
+            // A watch has no deadline, so the end of its last call is always the reason to report.
             attempts.reason.clear();
             match end {
                 Ok(End::Enough) => return Ok(()),
@@ -120,9 +122,6 @@ impl Stream {
                     attempts.note_silence(format!("the node is not of shard {}", self.shard))
                 }
                 Ok(End::Other(reason)) => attempts.note_silence(reason.to_owned()),
-                Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
-                    attempts.note_silence("the node runs 0.1.0, which has no watches".to_owned());
-                }
                 Err(CallError::Remote(status)) if is_refusal(&status) => {
                     return Err(WatchError::Refused { reason: status.to_string() });
                 }
@@ -153,7 +152,6 @@ impl Stream {
         let caller = Tagged::on(Tagged::on(channel, SHARD, Some(self.shard)), AFTER_MOVE, self.after_move);
         let client = KvWatchClient::new(caller);
         let mut parts = client.watch(&self.request, time::now() + CALL_TIME)?;
-        let mut has_begun = false;
         loop {
             let Ok(part) = with_timeout(SILENCE, || parts.recv()) else {
                 return Ok(End::Other("the node does not answer"));
@@ -165,39 +163,27 @@ impl Stream {
             if part.oldest > 0 {
                 return Ok(End::Compacted { oldest: part.oldest });
             }
-            let (found, changes) = match part.changes.first().and_then(epoch) {
-                // A loading node before 0.5.0 accepts a watch of shard 0, whatever its own is.
-                Some((found, _)) if found.shard != self.shard && !has_begun => return Ok(End::OtherShard),
-                Some((found, cluster)) => {
-                    progress.cluster = progress.cluster.or(cluster);
-                    if found.shard != self.shard || (cluster.is_some() && cluster != progress.cluster) {
-                        return Ok(End::OtherLog);
-                    }
-                    (found, None)
+            let Some((found, cluster)) = part.changes.first().and_then(epoch) else {
+                let Some(changes) = part.changes.into_iter().map(change).collect() else {
+                    return Ok(End::Other(
+                        "the node runs a newer release, and reports changes that this one does not know",
+                    ));
+                };
+                self.request.from = part.from;
+                self.request.skip = part.skip;
+                progress.has_news = true;
+                if self.send(News::Changes(changes, part.from)) {
+                    continue;
                 }
-                None => match part.changes.into_iter().map(change).collect::<Option<Vec<Change>>>() {
-                    // Nodes before 0.3.0 have no shards, and report no epoch.
-                    Some(changes) if progress.epoch.is_none() => (SlotEpoch::of(0, None), Some(changes)),
-                    Some(changes) => {
-                        self.request.from = part.from;
-                        self.request.skip = part.skip;
-                        progress.has_news = true;
-                        if self.send(News::Changes(changes, part.from)) {
-                            continue;
-                        }
-                        return Ok(End::Enough);
-                    }
-                    None => {
-                        return Ok(End::Other(
-                            "the node runs a newer release, and reports changes that this one does not know",
-                        ));
-                    }
-                },
+                return Ok(End::Enough);
             };
+            progress.cluster = progress.cluster.or(cluster);
+            if found.shard != self.shard || (cluster.is_some() && cluster != progress.cluster) {
+                return Ok(End::OtherLog);
+            }
             self.request.from = part.from;
             self.request.skip = part.skip;
             self.after_move = None;
-            has_begun = true;
             if progress.epoch < Some(found.index) {
                 progress.epoch = Some(found.index);
                 progress.has_news = true;
@@ -205,9 +191,6 @@ impl Stream {
                 if !self.send(News::SlotEpoch(found, answer)) || answered.recv().is_err() {
                     return Ok(End::Enough);
                 }
-            }
-            if changes.is_some_and(|changes| !self.send(News::Changes(changes, part.from))) {
-                return Ok(End::Enough);
             }
         }
     }

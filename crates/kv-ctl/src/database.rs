@@ -1,7 +1,7 @@
 //! The commands on keys, in the database that `--database` names.
 //!
-//! The single operations of the Rust client reach only database 0, but work with nodes of every
-//! release. In the other databases, each command is a transaction.
+//! The single operations of the Rust client reach only database 0. In the other databases, each
+//! command is a transaction.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -106,8 +106,8 @@ pub(crate) fn node_address(text: &str) -> Result<NodeAddress, String> {
     Ok(NodeAddress { text: address(endpoint)?, wants_tls })
 }
 
-/// The status of a node, with its cluster ID and its vitals. Nodes before 0.4.0 name neither, and
-/// nodes without data no cluster ID.
+/// The status of a node, with its cluster ID and its vitals. A node without data has no cluster
+/// ID.
 #[derive(serde::Deserialize)]
 pub(crate) struct Identified {
     #[serde(flatten)]
@@ -149,7 +149,7 @@ impl Endpoint {
         self.found.iter().flatten().find_map(|&address| clerk.run(move |clerk| clerk.health(address)).ok())
     }
 
-    /// The hot keys of the node; `None` if it is older, or the user may not see them.
+    /// The hot keys of the node; `None` if it does not answer, or the user may not see them.
     pub(crate) fn hot_keys(&self, clerk: &BlockingClerk) -> Option<KeyTotals> {
         self.found.iter().flatten().find_map(|&address| clerk.run(move |clerk| clerk.hot_keys_at(address)))
     }
@@ -174,13 +174,13 @@ impl Endpoint {
         Err(problem)
     }
 
-    /// Orders a base of the archive, or looks at that order. `None` from a node before 0.5.0.
+    /// Orders a base of the archive, or looks at that order.
     pub(crate) fn order_base(
         &self,
         clerk: &BlockingClerk,
         number: Option<u64>,
         timeout: Duration,
-    ) -> Result<Option<Order>, String> {
+    ) -> Result<Order, String> {
         let mut problem = String::new();
         for &address in self.found.as_ref().map_err(String::clone)? {
             match clerk

@@ -46,7 +46,6 @@ use bytes::Bytes;
 use clap::CommandFactory as _;
 use kv_client::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Operation, Transaction, Watch};
 use kv_process::runtime::date::unix_time;
-use kv_protocol::command::Limits;
 use kv_protocol::slots::Slots;
 use kv_protocol::wire::Extent;
 use kv_store::acl::record;
@@ -167,8 +166,6 @@ struct Session {
     timeout: Duration,
     /// The database of `--database`.
     database: Option<u8>,
-    /// What the cluster is assumed to take, if its nodes do not report it.
-    limits: Limits,
     /// Nothing named a cluster, so the endpoints are those of a local one.
     is_default: bool,
     /// Commands come from `kvctl prompt`.
@@ -207,10 +204,9 @@ impl Session {
             credentials,
         )
         .map_err(|error| CtlError::Start(format!("cannot start the client: {error}")))?;
-        let limits = conf.as_ref().map_or(import::WIDEST, |conf| conf.settings.limits());
         let is_prompt = matches!(arguments.command, Command::Prompt);
         let database = arguments.database;
-        Ok(Session { clerk, endpoints, output, timeout, database, limits, is_default, is_prompt })
+        Ok(Session { clerk, endpoints, output, timeout, database, is_default, is_prompt })
     }
 
     /// Names the mistake if no node answers because the ports are those for other clients.
@@ -360,7 +356,6 @@ impl Session {
                         force: *force,
                         skips_others: *skip_others,
                         is_one_node: *one_node,
-                        assumed: self.limits,
                         live: live.clone(),
                     };
                     return self.follow(import, redis_tls);
@@ -374,8 +369,8 @@ impl Session {
                     flags: flags.clone(),
                 };
                 let imported = match address {
-                    Some(address) => scan::import_server(clerk, address, *one_node, self.limits, policy),
-                    None => import::import_files(clerk, source, self.limits, policy),
+                    Some(address) => scan::import_server(clerk, address, *one_node, policy),
+                    None => import::import_files(clerk, source, policy),
                 };
                 let mut imported = imported.map_err(CtlError::Start)?;
                 if !flags.keep_existing {

@@ -42,7 +42,7 @@ pub(crate) struct Restore {
 impl Restore {
     /// Nothing is written if the source is damaged, or has keys that are not to be left out.
     pub(crate) fn run(&self, session: &Session) -> Result<u8, CtlError> {
-        let Session { clerk, limits, .. } = session;
+        let clerk = &session.clerk;
         let mut job = self.job.clone();
         // The database of a prompt is that of its commands on single keys.
         job.selection.database = session.database.filter(|_| !session.is_prompt);
@@ -57,8 +57,7 @@ impl Restore {
         let sources = self.open(file_time_ms).map_err(CtlError::Start)?;
         let has_keys =
             accepts_keys && job.selection.is_whole() && !backup::is_empty(clerk, None).unwrap_or(false);
-        let limits = *limits;
-        let loaded = clerk.run(move |clerk| job.run(clerk, &sources, limits, has_keys));
+        let loaded = clerk.run(move |clerk| job.run(clerk, &sources, has_keys));
         let verb = if self.job.dry_run { "Would restore" } else { "Restored" };
         Ok(session.output.loaded(verb, &loaded.map_err(CtlError::Start)?))
     }

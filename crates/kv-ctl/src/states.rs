@@ -226,10 +226,6 @@ fn notes_on(node: &NodeStatus, health: &Health) -> Vec<String> {
     if !node.note.is_empty() {
         notes.push(format!("node {}: {}", node.id, node.note));
     }
-    // Before 0.4.0 the note lacks it.
-    if let Some(backup) = node.backup.as_ref().filter(|backup| !node.note.contains(&backup.problem)) {
-        notes.push(format!("node {}: the last backup has failed: {}", node.id, backup.problem));
-    }
     notes
 }
 

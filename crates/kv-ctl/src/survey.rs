@@ -87,7 +87,7 @@ pub(crate) struct Survey {
     pub(crate) nodes: Vec<Look>,
     /// The ids of the members.
     pub(crate) members: BTreeSet<u64>,
-    /// What the leader reports. Empty without a leader, or with one of an earlier release.
+    /// What the leader reports. Empty without a leader.
     pub(crate) health: Health,
 }
 

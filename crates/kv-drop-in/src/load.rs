@@ -363,7 +363,7 @@ fn import_through_peer_port(config: &Config, file: &File) -> Result<Loaded, Stri
         BlockingClerk::with_credentials(look_up(&own.rpc)?, ClerkConfig::default(), tls, secret)
     };
     let clerk = connect().map_err(|error| format!("cannot start the import: {error}"))?;
-    import_rdb(&clerk, file, config.settings.limits(), Policy::at_start())?
+    import_rdb(&clerk, file, Policy::at_start())?
         .ok_or_else(|| "it has commands: name it in appendfilename, and set appendonly yes".to_owned())
 }
 

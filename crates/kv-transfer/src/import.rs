@@ -9,8 +9,6 @@ use std::io::{BufReader, Seek as _};
 use std::path::{Path, PathBuf};
 
 use kv_client::BlockingClerk;
-use kv_protocol::command::Limits;
-use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use kv_store::keyspace::Totals;
 use kv_values::rdb::{Part, RdbError, Reader};
 
@@ -22,14 +20,6 @@ use crate::{backup, files};
 
 /// Bytes that are read from a file at a time.
 const READ_BYTES: usize = 1 << 20;
-
-/// The limits of a cluster, if neither its nodes nor a conf file report them.
-pub const WIDEST: Limits = Limits {
-    key_bytes: MAX_KEY_BYTES,
-    value_bytes: MAX_VALUE_BYTES,
-    keys: usize::MAX,
-    command_bytes: usize::MAX,
-};
 
 /// The advice for a part of an append-only file.
 const ALL_FILES: &str = "Give `kvctl import` the directory with the manifest";
@@ -44,15 +34,10 @@ const STILL_WRITTEN: &str = "a server has written to the append-only files durin
 /// # Errors
 /// Why it stopped. Nothing is written if a file is damaged, or has keys that are not to be left
 /// out.
-pub fn import_files(
-    clerk: &BlockingClerk,
-    path: &Path,
-    assumed: Limits,
-    policy: Policy,
-) -> Result<Loaded, String> {
+pub fn import_files(clerk: &BlockingClerk, path: &Path, policy: Policy) -> Result<Loaded, String> {
     let name = files::name(path)?;
     let named = |problem: &dyn std::fmt::Display| format!("{name}: {problem}");
-    let import = |file: &File| import_rdb(clerk, file, assumed, policy.clone()).map_err(|it| named(&it));
+    let import = |file: &File| import_rdb(clerk, file, policy.clone()).map_err(|it| named(&it));
     let mut is_torn_backup = false;
     let found = append_only::find(path)?;
     let files = match &found {
@@ -96,15 +81,10 @@ fn lengths(paths: &[PathBuf]) -> Vec<Option<u64>> {
 }
 
 /// As [`import_files`], for an RDB file. Writes nothing and returns `None` if it has commands.
-pub fn import_rdb(
-    clerk: &BlockingClerk,
-    file: &File,
-    assumed: Limits,
-    policy: Policy,
-) -> Result<Option<Loaded>, String> {
+pub fn import_rdb(clerk: &BlockingClerk, file: &File, policy: Policy) -> Result<Option<Loaded>, String> {
     let file = file.try_clone().map_err(|error| error.to_string())?;
     clerk.run(move |clerk| {
-        let mut preflight = Preflight::begin(clerk, assumed)?;
+        let mut preflight = Preflight::begin(clerk)?;
         let Some(_) = read_until_commands(&file, |part| check_part(&mut preflight, part))? else {
             return Ok(None);
         };

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A node judges only itself, whatever its role. A member that has not noted the index reports no
-//! hash: it is behind, has just restored a snapshot, or runs a release before 0.3.0.
+//! hash: it is behind, or has just restored a snapshot.
 
 mod verdict;
 

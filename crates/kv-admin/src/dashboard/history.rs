@@ -19,7 +19,7 @@ pub(super) const PERIOD_MS: u64 = 5000;
 /// Older samples are dropped.
 const KEPT_MS: u64 = 3_600_000;
 
-/// What is further ahead comes from a wrong date, and is dropped.
+/// A sample that is further in the future comes from a wrong clock, and is dropped.
 const AHEAD_MS: u64 = 60_000;
 
 /// The most events that are kept. The oldest are dropped first.
@@ -42,15 +42,14 @@ pub(super) struct Sample {
     pub(super) latencies: Distribution,
     /// Whether the node knew no leader at some moment.
     pub(super) lacked_leader: bool,
-    /// `None` from 0.3.0.
-    pub(super) usage: Option<Usage>,
+    pub(super) usage: Usage,
 }
 
 /// What the process of a node took in one period.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Usage {
     pub(super) cpu_ms: u64,
-    /// Resident, at the end.
+    /// The resident memory at the end of the period.
     pub(super) memory_bytes: u64,
 }
 
@@ -62,7 +61,7 @@ pub(super) struct Report {
     pub(super) vitals: Vitals,
     pub(super) redis_clients: u64,
     pub(super) slow: Vec<SlowCommand>,
-    /// Of the last minute.
+    /// The commands of the last minute.
     pub(super) commands: CommandTotals,
 }
 
@@ -73,7 +72,7 @@ pub(super) type Known = BTreeMap<u64, u64>;
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Update {
-    /// The sender's own.
+    /// The report of the sender.
     pub(super) report: Option<Report>,
     /// Oldest first.
     samples: Vec<Sample>,
@@ -89,7 +88,7 @@ pub(super) struct History {
     pub(super) events: BTreeSet<Event>,
     pub(super) reports: BTreeMap<u64, Report>,
     pub(super) known: Known,
-    /// Up to here it has the samples of all nodes that answer.
+    /// The time up to which the history has the samples of all nodes that answer.
     pub(super) complete_ms: u64,
 }
 
@@ -135,10 +134,7 @@ impl History {
         for sample in update.samples {
             let known = self.known.entry(sample.node).or_default();
             *known = sample.time_ms.max(*known);
-            // A node of 0.3.0 passes samples on without their usage.
-            if sample.usage.is_some() || !self.samples.contains_key(&(sample.time_ms, sample.node)) {
-                self.add(sample);
-            }
+            self.add(sample);
         }
         update.events.into_iter().for_each(|event| self.add_event(event));
     }
@@ -221,15 +217,6 @@ pub(super) mod tests {
         };
         assert_eq!([round(), round(), round()], [false, false, true]);
         assert_eq!(asker.complete().len(), 10);
-    }
-
-    #[test]
-    fn a_copy_from_an_older_node_does_not_erase_the_usage() {
-        let [mut asker, mut older] = [(); 2].map(|()| History::default());
-        asker.add(Sample { usage: Some(Usage { cpu_ms: 1, memory_bytes: 1 }), ..sample(1, 0, 1, 1) });
-        older.add(sample(1, 0, 1, 1));
-        fetch(&mut asker, 1, &older);
-        assert!(asker.samples[&(PERIOD_MS, 0)].usage.is_some());
     }
 
     #[test]

@@ -35,7 +35,7 @@ use kv_node::peers::connections::Peers;
 use kv_node::peers::health::FailureDetector;
 use kv_node::peers::view::MemberView;
 use kv_node::status::StatusReporter;
-use kv_node::verdict::{NodeFacts, Vitals};
+use kv_node::verdict::NodeFacts;
 use kv_process::metrics::Registry;
 use kv_process::metrics::clerks::ClerkMetrics;
 use kv_process::runtime::at_once;
@@ -156,12 +156,6 @@ impl Dashboard {
 fn fetch(channel: Channel, known: &Known, deadline: Instant) -> Option<Update> {
     let request = HistoryRequest { known: json!(known).to_string() };
     serde_json::from_str(&KvHistoryClient::new(channel).fetch(&request, deadline).ok()?.json).ok()
-}
-
-/// Asks a node of 0.3.0, whose status lacks them, for its vitals.
-fn reported_vitals(channel: Channel, members: &[Member], deadline: Instant) -> Option<Vitals> {
-    let all = members.iter().map(|member| (member.id, u64::MAX)).collect();
-    Some(fetch(channel, &all, deadline)?.report?.vitals)
 }
 
 /// Serves `KvHistory` for a node.

@@ -142,10 +142,7 @@ impl Recorder<'_> {
         let usage = process::usage();
         let cpu_ms = (usage.cpu_seconds * 1000.0) as u64;
         let sample = Sample {
-            usage: Some(Usage {
-                cpu_ms: cpu_ms.saturating_sub(self.cpu_ms),
-                memory_bytes: usage.resident_bytes,
-            }),
+            usage: Usage { cpu_ms: cpu_ms.saturating_sub(self.cpu_ms), memory_bytes: usage.resident_bytes },
             span_ms: (now - self.counted_at).as_millis() as u64,
             requests: counted.requests - self.counted.requests,
             failed: counted.failed - self.counted.failed,

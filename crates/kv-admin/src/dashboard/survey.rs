@@ -26,7 +26,6 @@ use raft_core::core::NodeId;
 use serde::Deserialize;
 
 use super::journal::Journal;
-use super::reported_vitals;
 
 /// How long a member may take to answer.
 const TIMEOUT: Duration = Duration::from_millis(800);
@@ -57,7 +56,7 @@ impl Survey {
 struct Answer {
     #[serde(flatten)]
     status: FullStatus,
-    vitals: Option<Vitals>,
+    vitals: Vitals,
 }
 
 pub struct Surveyor {
@@ -130,7 +129,7 @@ impl Surveyor {
         let channel = |id: u64| Some(self.peers.channel_to(&self.members.target(NodeId(id))?));
         let nodes = at_once(&members, |&Member { id, .. }| {
             let answer = if id == self.group.id().0 {
-                Some(Answer { status: self.reporter.full_status(), vitals: Some(self.reporter.vitals_now()) })
+                Some(Answer { status: self.reporter.full_status(), vitals: self.reporter.vitals_now() })
             } else {
                 channel(id).and_then(|channel| self.ask(&channel))
             };
@@ -168,12 +167,7 @@ impl Surveyor {
     fn ask(&self, channel: &Channel) -> Option<Answer> {
         let deadline = self.group.call_deadline(TIMEOUT);
         let client = KvClient::new(self.peers.counted(channel.clone()));
-        let mut answer: Answer =
-            serde_json::from_str(&client.status(&StatusRequest {}, deadline).ok()?.json).ok()?;
-        if answer.vitals.is_none() {
-            answer.vitals = reported_vitals(channel.clone(), &answer.status.members, deadline);
-        }
-        Some(answer)
+        serde_json::from_str(&client.status(&StatusRequest {}, deadline).ok()?.json).ok()
     }
 
     /// Asks the leader, or else a follower for its copy.
@@ -189,7 +183,7 @@ impl Surveyor {
 /// Another node at the address of a member does not count as that member.
 fn node_facts(id: u64, answer: Option<Answer>) -> NodeFacts {
     match answer.filter(|answer| answer.status.id == id) {
-        Some(Answer { status, vitals }) => NodeFacts { id, status: Some(status), vitals },
+        Some(Answer { status, vitals }) => NodeFacts { id, status: Some(status), vitals: Some(vitals) },
         None => NodeFacts { id, status: None, vitals: None },
     }
 }

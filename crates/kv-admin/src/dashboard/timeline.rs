@@ -48,14 +48,13 @@ impl Point {
 /// The figures of one node: the time, requests per second, the p99 latency, busy CPUs and resident
 /// bytes. They have no names, because there are many of them.
 #[derive(Debug, PartialEq, Serialize)]
-struct NodePoint(u64, f32, Option<u64>, Option<f32>, Option<u64>);
+struct NodePoint(u64, f32, Option<u64>, f32, u64);
 
 impl NodePoint {
     fn new(samples: &[&Sample]) -> NodePoint {
         let Point { time_ms, requests, p99_us, .. } = Point::new(samples);
-        let usage = samples.last().and_then(|sample| sample.usage);
-        let cpus = usage.map(|_| rate(samples, |it| it.usage.map_or(0, |usage| usage.cpu_ms)) / 1000.0);
-        NodePoint(time_ms, requests, p99_us, cpus, usage.map(|usage| usage.memory_bytes))
+        let cpus = rate(samples, |it| it.usage.cpu_ms) / 1000.0;
+        NodePoint(time_ms, requests, p99_us, cpus, samples.last().map_or(0, |it| it.usage.memory_bytes))
     }
 }
 
@@ -158,10 +157,10 @@ mod tests {
 
     #[test]
     fn nodes_with_one_id_in_two_shards_have_a_line_each() {
-        let busy = Sample { usage: Some(Usage { cpu_ms: 2500, memory_bytes: 7 }), ..sample(20, 0, 0, 1) };
+        let busy = Sample { usage: Usage { cpu_ms: 2500, memory_bytes: 7 }, ..sample(20, 0, 0, 1) };
         let nodes = Timeline::new(&[shard(0, [sample(1, 0, 0, 1)]), shard(1, [busy])]).nodes;
-        assert_eq!(nodes[0].points, [NodePoint(PERIOD_MS, 0.0, None, None, None)]);
+        assert_eq!(nodes[0].points, [NodePoint(PERIOD_MS, 0.0, None, 0.0, 0)]);
         assert_eq!(nodes[0].last_minute, None);
-        assert_eq!(nodes[1].last_minute, Some(NodePoint(20 * PERIOD_MS, 0.0, None, Some(0.5), Some(7))));
+        assert_eq!(nodes[1].last_minute, Some(NodePoint(20 * PERIOD_MS, 0.0, None, 0.5, 7)));
     }
 }

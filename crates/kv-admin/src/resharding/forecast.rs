@@ -14,7 +14,7 @@ use super::Resharder;
 /// How long a report waits for the sizes of slots. It does without those that are late.
 const REPORT_TIME: Duration = Duration::from_millis(500);
 
-/// How long a rebalance waits for them.
+/// How long a rebalance waits for the sizes of slots.
 const PLAN_TIME: Duration = Duration::from_secs(3);
 
 impl Resharder {
@@ -47,7 +47,7 @@ impl Resharder {
             return Vec::new();
         }
         let deadline = self.group.call_deadline(REPORT_TIME);
-        let ask = |_| self.shards.sizes(source.id, &leaving, deadline).ok()?;
+        let ask = |_| self.shards.sizes(source.id, &leaving, deadline).ok();
         let sizes = source.leader.as_ref().and_then(ask);
         let plan = |target: &Listed| {
             let slots = Some(leaving.within(&target.goal)).filter(|slots| !slots.is_empty())?;
@@ -62,13 +62,8 @@ impl Resharder {
         let deadline = self.group.call_deadline(PLAN_TIME);
         let owners = map.shards.iter().filter(|(_, shard)| !shard.slots.is_empty());
         let mut all = Sizes::new();
-        for (id, answer) in
-            at_once(owners, |(id, shard)| (id, self.shards.sizes(*id, &shard.slots, deadline)))
-        {
-            let sizes = answer.map_err(|problem| Status::not_executed(Code::Unavailable, problem))?;
-            let advice =
-                format!("shard {id} does not count the bytes of slots: upgrade it to 0.4.0 or later");
-            all.extend(sizes.ok_or_else(|| Status::invalid_argument(advice))?);
+        for answer in at_once(owners, |(id, shard)| self.shards.sizes(*id, &shard.slots, deadline)) {
+            all.extend(answer.map_err(|problem| Status::not_executed(Code::Unavailable, problem))?);
         }
         Ok(all)
     }

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use fiber_rpc::{CallError, Channel, Code, Status};
+use fiber_rpc::{Code, Status};
 use kv_node::drift;
-use kv_node::peers::owners::{Inquiry, inquire};
+use kv_node::peers::owners::Inquiry;
 use kv_node::shards::{command, word};
 use kv_process::runtime::at_once;
 use kv_protocol::command::{Program, Reply, random};
-use kv_protocol::secret::random_bytes;
 use kv_protocol::slots::{FIRST_SHARD, Map, Ownership, Routes, ShardId, Standing};
 use kv_protocol::wire::shards::Description;
 use kv_store::keyspace::USERS;
@@ -51,9 +50,7 @@ impl Resharder {
                     "this is the address of a witness. Give that of a data node",
                 );
             }
-            let advice =
-                if problem.contains("unknown service") { ". Upgrade it to 0.3.0 or later" } else { "" };
-            not_ready(format!("the new shard does not answer: {problem}{advice}"))
+            not_ready(format!("the new shard does not answer: {problem}"))
         };
         let description = self.leaders.describe_nodes(addresses, |_| true).map_err(problem)?;
         let leader = description.leader_address().map(str::to_owned);
@@ -64,7 +61,7 @@ impl Resharder {
                 return refuse("these nodes are a shard of another cluster");
             }
             Some(_) => return Ok(new),
-            None => self.compare_passwords(&mut new)?,
+            None => self.compare_passwords(&new)?,
         }
         if let keys @ 1.. = new.description.keys {
             return refuse(format!("a new shard must be empty, and this one has {keys} keys"));
@@ -91,7 +88,7 @@ impl Resharder {
         answers.into_iter().collect::<Result<(), String>>().or_else(refuse)
     }
 
-    fn compare_passwords(&self, new: &mut Candidate) -> Result<(), Status> {
+    fn compare_passwords(&self, new: &Candidate) -> Result<(), Status> {
         if self.auth.has_conf_password() && !new.description.has_password {
             return refuse(
                 "the new shard has no password, and would open the keys of all shards: give it that of this cluster",
@@ -99,27 +96,11 @@ impl Resharder {
         }
         let channel =
             self.peers.pooled_channel(&new.leader).ok_or_else(|| unavailable("its leader has no address"))?;
-        match self.has_same_password(channel).map_err(|error| not_ready(error.to_string()))? {
-            Some(false) => {
-                return refuse("the new shard has another password: give it that of this cluster");
-            }
-            None if new.description.has_password => {
-                new.warnings.push("the new shard runs 0.3.0, so its password was not compared".to_owned());
-            }
-            _ => {}
+        match drift::has_same_password(&self.auth, &channel, self.group.call_deadline(ANSWER_TIME)) {
+            Ok(true) => Ok(()),
+            Ok(false) => refuse("the new shard has another password: give it that of this cluster"),
+            Err(error) => Err(not_ready(error.to_string())),
         }
-        Ok(())
-    }
-
-    /// `None` if the node runs 0.3.0. Nodes up to 0.5.0 send a proof of their password instead.
-    fn has_same_password(&self, channel: Channel) -> Result<Option<bool>, CallError> {
-        let deadline = || self.group.call_deadline(ANSWER_TIME);
-        if let Some(is_same) = drift::has_same_password(&self.auth, &channel, deadline())? {
-            return Ok(Some(is_same));
-        }
-        let nonce = random_bytes();
-        let answer = inquire(channel, &Inquiry { nonce: Some(nonce), ..Inquiry::default() }, deadline())?;
-        Ok(answer.password_proof.map(|proof| proof == self.auth.password_proof(&nonce)))
     }
 
     /// Gives a cluster the next id, first in its own log and then in `map`. Of a shard, it records
@@ -161,7 +142,7 @@ impl Resharder {
                 if dry_run {
                     Ok(())
                 } else {
-                    self.join(new, command("shardjoin", [word(own.cluster), word(id)]), "0.3.0")
+                    self.join(new, command("shardjoin", [word(own.cluster), word(id)]))
                 }
             }
         }
@@ -213,17 +194,10 @@ impl Resharder {
             _ => require_own_name(map, id, new)?,
         }
         self.require_silence(map, id, own, &new.description.addresses())?;
-        if id != FIRST_SHARD {
-            self.require_upgrade(map, own)?;
-        }
         if dry_run {
             return Ok(());
         }
-        self.join(
-            new,
-            command("shardreplace", [word(own.cluster), word(id), word(random::nonzero())]),
-            "0.4.0",
-        )?;
+        self.join(new, command("shardreplace", [word(own.cluster), word(id), word(random::nonzero())]))?;
         if own.shard == FIRST_SHARD {
             // It hands out no copy while it is recovered itself, but it asks where the map says.
             return self.corrector.relocate(id, &new.description.addresses()).map_err(unavailable);
@@ -261,28 +235,12 @@ impl Resharder {
         }
     }
 
-    /// Checks that shard 0 can record a repair: a leader of 0.3.0 would drop it from the map.
-    pub(super) fn require_upgrade(&self, map: &Map, own: &Ownership) -> Result<(), Status> {
-        let addresses = self.inquiries.addresses(map);
-        let asked = addresses.iter().filter(|(shard, _)| *shard == FIRST_SHARD);
-        let answers =
-            self.inquiries.inquire_at(asked, own, Inquiry::default(), self.group.call_deadline(ANSWER_TIME));
-        if answers.iter().any(|(_, it)| it.leader.is_some() && !it.is_upgraded) {
-            return refuse("upgrade all nodes of shard 0 to 0.4.0 or later first");
-        }
-        Ok(())
-    }
-
-    /// Has the new shard execute a command that nodes understand from `release` on.
-    pub(crate) fn join(&self, new: &Candidate, command: Program, release: &str) -> Result<(), Status> {
+    /// Has the new shard execute the command that makes it a shard.
+    pub(crate) fn join(&self, new: &Candidate, command: Program) -> Result<(), Status> {
         let Reply::Error(error) = self.corrector.run_at(&new.leader, command).map_err(unavailable)? else {
             return Ok(());
         };
-        let why = match error.trim_start_matches("ERR ") {
-            why if why.contains("unknown command") => &format!("upgrade all its nodes to {release} or later"),
-            why => why,
-        };
-        refuse(format!("the cluster cannot be added: {why}"))
+        refuse(format!("the cluster cannot be added: {}", error.trim_start_matches("ERR ")))
     }
 }
 

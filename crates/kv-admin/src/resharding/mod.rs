@@ -20,7 +20,6 @@ use kv_node::topology::corrections::Corrector;
 use kv_node::topology::inquiries::Inquiries;
 use kv_node::topology::replica_sets::Topology;
 use kv_process::runtime::at_once;
-use kv_protocol::command::since::SHARDS_SINCE;
 use kv_protocol::command::{Program, Reply, random};
 use kv_protocol::slots::limits::check_clocks;
 use kv_protocol::slots::{
@@ -136,9 +135,6 @@ impl Resharder {
         }
         let Some(routes) = self.group.store.routes() else {
             return match request {
-                ReshardRequest::Enable if !self.group.versions.all_understand(SHARDS_SINCE) => {
-                    Err(Status::invalid_argument(self.group.versions.refusal(SHARDS_SINCE).to_string()))
-                }
                 ReshardRequest::Enable => {
                     let warnings = self.cross_slot_warnings();
                     let report =
@@ -202,7 +198,6 @@ impl Resharder {
             }
             let newest = self.shards.change_map(|_| Ok(())).map_err(unavailable)?;
             self.require_silence(&newest, *shard, &routes.own, &[])?;
-            self.require_upgrade(&newest, &routes.own)?;
         }
         let mut refusal = None;
         let mut wanted = None;
@@ -273,9 +268,9 @@ impl Resharder {
                 Some(counts) => {
                     counts.into_iter().for_each(|(what, count)| *totals.entry(what).or_default() += count)
                 }
-                None => missing.push(format!(
-                    "the requests at {address} are not checked: it does not answer, or runs 0.3.0"
-                )),
+                None => {
+                    missing.push(format!("the requests at {address} are not checked: it does not answer"))
+                }
             }
         }
         totals.into_iter().map(|(what, count)| format!("{what} ({count} so far)")).chain(missing).collect()

@@ -60,16 +60,13 @@ fn await_base(session: &Session, shard: &Survey) -> Result<u64, String> {
             let mut number = None;
             loop {
                 match endpoint.order_base(&session.clerk, number, session.timeout) {
-                    Ok(Some(Order::Done(revision))) => return Ok(revision),
-                    Ok(Some(Order::Failed(problem))) => return Err(problem),
-                    Ok(Some(Order::Open(open))) => {
+                    Ok(Order::Done(revision)) => return Ok(revision),
+                    Ok(Order::Failed(problem)) => return Err(problem),
+                    Ok(Order::Open(open)) => {
                         end = if number.is_some() { Instant::now() + session.timeout } else { end };
                         number = Some(open);
                     }
-                    Ok(Some(Order::Redirect)) => break,
-                    Ok(None) => {
-                        return Err(format!("its writer at {} runs 0.4.0. Upgrade it", writer.address));
-                    }
+                    Ok(Order::Redirect) => break,
                     Err(error) => {
                         problem = error;
                         break;

@@ -214,22 +214,14 @@ impl DriftCheck {
     }
 }
 
-/// Returns whether the configuration of the node at `channel` has the same password as this one, or
-/// `None` if that node runs 0.5.0 or an earlier release.
+/// Returns whether the configuration of the node at `channel` has the same password as this one.
 ///
 /// # Errors
 /// The node does not answer until `deadline`.
-pub fn has_same_password(
-    auth: &Auth,
-    channel: &Channel,
-    deadline: Instant,
-) -> Result<Option<bool>, CallError> {
+pub fn has_same_password(auth: &Auth, channel: &Channel, deadline: Instant) -> Result<bool, CallError> {
     let value = auth.conf_password().reveal().unwrap_or_default().to_owned();
     let own = SharedSetting { key: "password", scope: Scope::Store, value };
-    match exchange::compare(channel, &[own], None, deadline) {
-        Err(CallError::Remote(status)) if status.code() == Code::UnknownService => Ok(None),
-        differing => Ok(Some(differing?.is_empty())),
-    }
+    Ok(exchange::compare(channel, &[own], None, deadline)?.is_empty())
 }
 
 fn is_loopback(address: SocketAddr) -> bool {

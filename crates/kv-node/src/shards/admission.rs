@@ -12,14 +12,13 @@ use kv_protocol::slots::{Map, Move, ShardId, Sizes, Slots};
 use serde::de::DeserializeOwned;
 
 use super::driver::record;
-use super::{Shards, command, is_unknown};
+use super::{Shards, command};
 
-/// The source or the target of a move. Of a leader that runs 0.3.0, nothing is known or checked.
-#[derive(Default)]
+/// The source or the target of a move.
 struct Party {
     vitals: Vitals,
     /// What its clock may have shown when the admission began: it is read at some time of a call.
-    clock: Option<RangeInclusive<i64>>,
+    clock: RangeInclusive<i64>,
 }
 
 impl Shards {
@@ -32,17 +31,16 @@ impl Shards {
         let began = time::now();
         let target = self.party(wanted.to, began)?;
         let source = self.party(wanted.from, began)?;
-        if let Some((at_source, at_target)) = source.clock.zip(target.clock) {
-            let least = at_source.start() - at_target.end();
-            let most = at_source.end() - at_target.start();
-            check_clocks(&format!("shard {}", wanted.from), wanted.to, 0.clamp(least, most))?;
-        }
-        let sizes = self.sizes(wanted.from, &wanted.slots, self.deadline())?.unwrap_or_default();
+        let least = source.clock.start() - target.clock.end();
+        let most = source.clock.end() - target.clock.start();
+        check_clocks(&format!("shard {}", wanted.from), wanted.to, 0.clamp(least, most))?;
+        let sizes = self.sizes(wanted.from, &wanted.slots, self.deadline())?;
         let listed = &map.shards[&wanted.to];
         let leaving = listed.slots.without(&listed.goal);
-        let freed = if leaving.is_empty() { None } else { self.sizes(wanted.to, &leaving, self.deadline())? };
+        let freed =
+            if leaving.is_empty() { Sizes::new() } else { self.sizes(wanted.to, &leaving, self.deadline())? };
         let memory = target.vitals.memory;
-        let eventual = memory.without(freed.unwrap_or_default().values().sum());
+        let eventual = memory.without(freed.values().sum());
         eventual.check_room(wanted.to, sizes.values().sum())?;
         let slots = portion(&wanted.slots, &sizes, &source.vitals, memory);
         memory.check_room(wanted.to, slots.iter().filter_map(|slot| sizes.get(&slot)).sum())?;
@@ -52,14 +50,13 @@ impl Shards {
     fn party(&self, shard: ShardId, began: Instant) -> Result<Party, String> {
         let elapsed_ms = || time::now().saturating_duration_since(began).as_millis() as i64;
         let asked_ms = elapsed_ms();
-        let answer: Option<Vitals> = self.inquire(shard, command("shardvitals", []), self.deadline())?;
-        let Some(vitals) = answer else { return Ok(Party::default()) };
+        let vitals: Vitals = self.inquire(shard, command("shardvitals", []), self.deadline())?;
         let clock = vitals.clock.cast_signed();
-        Ok(Party { vitals, clock: Some(clock - elapsed_ms()..=clock - asked_ms) })
+        Ok(Party { vitals, clock: clock - elapsed_ms()..=clock - asked_ms })
     }
 
-    /// Returns the memory that some slots take in a shard. `None` if its node runs 0.3.0.
-    pub fn sizes(&self, shard: ShardId, slots: &Slots, deadline: Instant) -> Result<Option<Sizes>, String> {
+    /// Returns the memory that some slots take in a shard.
+    pub fn sizes(&self, shard: ShardId, slots: &Slots, deadline: Instant) -> Result<Sizes, String> {
         self.inquire(shard, command("shardsizes", [Bytes::from(slots.to_string())]), deadline)
     }
 
@@ -68,10 +65,7 @@ impl Shards {
         shard: ShardId,
         question: Program,
         deadline: Instant,
-    ) -> Result<Option<T>, String> {
-        match self.call(shard, question, deadline) {
-            Err(problem) if is_unknown(&problem) => Ok(None),
-            answer => record(&answer?).map(Some),
-        }
+    ) -> Result<T, String> {
+        record(&self.call(shard, question, deadline)?)
     }
 }

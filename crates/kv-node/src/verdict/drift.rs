@@ -10,7 +10,7 @@ const ROLLING_MS: u64 = 60_000;
 
 /// Whether differences may be those of a rolling change that goes on.
 pub(super) fn is_rolling(facts: &Facts) -> bool {
-    // The step that ends the differences within a shard counts, too. An earlier release reports 0.
+    // The step that ends the differences within a shard counts, too.
     let is_recent = |drift: &Drift| {
         (drift.has_differences() || drift.unchanged_ms > 0) && drift.unchanged_ms < ROLLING_MS
     };

@@ -38,16 +38,15 @@ pub struct NodeFacts {
     pub id: u64,
     /// `None` if it does not answer.
     pub status: Option<FullStatus>,
-    /// Of a node that does not answer, the last ones that are known.
+    /// If the node does not answer, these are the last vitals that are known.
     pub vitals: Option<Vitals>,
 }
 
-/// What a node says about itself beside its status. Release 0.3.0 has the fields up to
-/// `backup_interval_ms` in the reports of its history.
+/// What a node says about itself beside its status.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Vitals {
-    /// By the clock of the cluster.
+    /// The present time, by the clock of the cluster.
     pub(crate) time_ms: u64,
     /// What counts against `max_memory`, and that limit; 0 is none.
     pub(crate) used_memory: u64,
@@ -85,8 +84,7 @@ pub struct Vitals {
     pub(crate) drift: Drift,
 }
 
-/// The certificates that a node uses. Releases up to 0.5.0 report only the expiry of their own
-/// chain.
+/// The certificates that a node uses.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct CertificateFacts {
@@ -118,7 +116,7 @@ pub(crate) struct Drift {
     pub(crate) members: Vec<(u64, Vec<String>)>,
     /// On the leader of a later shard: the keys that differ from shard 0.
     pub(crate) first_shard: Vec<String>,
-    /// For how long these two have been the same.
+    /// For how long `members` and `first_shard` have not changed.
     pub(crate) unchanged_ms: u64,
     /// The members whose peer port is on loopback, while they have peers on other machines.
     pub(crate) loopbacks: Vec<(u64, SocketAddr)>,

@@ -84,11 +84,6 @@ fn note(examination: &mut Examination<'_>, status: &NodeStatus, vitals: Option<&
         let kind = if vitals.is_some_and(|vitals| vitals.is_loading) { Kind::Loading } else { Kind::Node };
         examination.add(kind, kind == Kind::Loading && leads, Some(id), &format!("node {id}: {rest}"));
     }
-    // Before 0.4.0 the note lacks it.
-    if let Some(backup) = status.backup.as_ref().filter(|backup| !status.note.contains(&backup.problem)) {
-        let text = format!("node {id}: the last backup has failed: {}", backup.problem);
-        examination.warn(Kind::Backup, Some(id), &text);
-    }
 }
 
 fn disk(examination: &mut Examination<'_>, status: &FullStatus, vitals: Option<&Vitals>) {

@@ -289,16 +289,6 @@ fn a_state_that_has_differed_puts_data_at_risk() {
 }
 
 #[test]
-fn the_vitals_of_the_last_release_have_their_expiry_and_no_other_problem() {
-    let mut facts = store(1);
-    let json = format!(r#"{{"time_ms":{NOW_MS},"certificate_expiry_ms":{NOW_MS}}}"#);
-    *vitals(&mut facts, 2) = serde_json::from_str(&json).unwrap();
-    let verdict = judge(&facts);
-    assert_eq!(messages(&verdict), ["Node 2: the certificate has expired."]);
-    assert_eq!(verdict.summary, "3 of 3 nodes are up, but a certificate has expired.");
-}
-
-#[test]
 fn a_disk_is_slow_if_it_is_many_times_and_noticeably_slower_than_a_majority() {
     let slow = |milliseconds: [u64; 3]| {
         let mut facts = store(1);

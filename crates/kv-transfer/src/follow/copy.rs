@@ -201,7 +201,7 @@ fn check<'a>(
     frozen_ms: u64,
     import: &Import,
 ) -> Result<Checked<'a>, String> {
-    let mut preflight = Preflight::begin(store.clerk, import.assumed)?;
+    let mut preflight = Preflight::begin(store.clerk)?;
     preflight.freeze_at(frozen_ms);
     let mut links = Vec::new();
     for (relay, (file, Position { id, offset })) in relays.iter().zip(files) {

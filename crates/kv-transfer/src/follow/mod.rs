@@ -29,7 +29,6 @@ use std::time::Duration;
 use clap::Args;
 use fiber_runtime::{FiberBuilder, Scope, time};
 use kv_client::Clerk;
-use kv_protocol::command::Limits;
 use kv_protocol::source::{Phase, Source, Step, WayBack, WayBackStep};
 
 use crate::progress::Progress;
@@ -100,8 +99,6 @@ pub struct Import {
     pub force: bool,
     pub skips_others: bool,
     pub is_one_node: bool,
-    /// See [`Preflight::begin`](crate::load::Preflight::begin).
-    pub assumed: Limits,
     pub live: Live,
 }
 

@@ -12,9 +12,6 @@ use super::Fault;
 
 pub(super) const REPLACED: &str = "another import has ended or replaced the copy";
 
-/// In the error of a leader of an earlier release.
-const UNKNOWN_STEP: &str = "unknown variant";
-
 pub(super) struct Store<'a> {
     pub(super) clerk: &'a Clerk,
     /// A key of each shard, which routes the steps there.
@@ -78,36 +75,12 @@ impl Store<'_> {
 
     /// Moves a link of a shard into a new history, unless the shard has a write after the fork.
     pub(super) fn fork(&self, shard: usize, copy: u64, link: usize, fork: &Fork) -> Result<(), Fault> {
-        match self.step(shard, &Step::Fork { copy, link, fork: fork.clone() }, None) {
-            Err(Fault::Final(problem)) if problem.contains(UNKNOWN_STEP) => {}
-            result => return result.map(drop),
-        }
-        // A leader of 0.4.0 gives a link the ID of any batch, also of an empty one.
-        let own = self.links(copy, link)?.swap_remove(shard);
-        match own.offset_after(fork) {
-            Some(offset) if offset == own.offset => {
-                let step = Step::Apply { copy, link, id: fork.id.clone(), offset, is_same_history: false };
-                self.step(shard, &step, Some(Bytes::new())).map(drop)
-            }
-            _ if own.id == fork.id => Ok(()),
-            _ => Err(Fault::Final(
-                "the cluster follows this failover only when all its nodes run 0.5.0".to_owned(),
-            )),
-        }
+        self.step(shard, &Step::Fork { copy, link, fork: fork.clone() }, None).map(drop)
     }
 
-    /// Takes a step of the way back. A cluster with older members has none, and keeps none.
+    /// Takes a step of the way back, and returns its record.
     pub(super) fn way_back(&self, step: WayBackStep) -> Result<Option<WayBack>, String> {
-        match self
-            .run(Step::WayBack(step).program([self.keys[0].clone()]))
-            .map_err(Fault::into_text)
-            .and_then(|reply| record_of(&reply))
-        {
-            Err(problem) if problem.contains(UNKNOWN_STEP) || problem.contains("needs a newer release") => {
-                Ok(None)
-            }
-            result => result,
-        }
+        record_of(&self.run(Step::WayBack(step).program([self.keys[0].clone()])).map_err(Fault::into_text)?)
     }
 
     /// Executes a subcommand of `FUNCTION` in a form that may be repeated, unless the store is past

@@ -57,7 +57,7 @@ impl TakeOver<'_> {
         // A command that the store cannot apply shows here, before a server is changed.
         self.drain(&mut old.masters, None)?;
         let way_back = self.way_back(&mut old, node)?;
-        let is_kept = self.store.way_back(WayBackStep::Keep(way_back.clone()))?.is_some();
+        self.store.way_back(WayBackStep::Keep(way_back.clone()))?;
         let began = fence(&mut old).and_then(|()| self.in_pause(&mut old.masters, node, &way_back));
         let began = began.inspect_err(|problem| self.undo(&old, problem))?;
         let mut undone = Vec::new();
@@ -70,11 +70,6 @@ impl TakeOver<'_> {
                     && let Err(problem) = old.masters[0].save_settings()
                 {
                     say!("kvctl: warning: {}", unsaved(&way_back.address, &problem));
-                }
-                if !is_kept {
-                    say!(
-                        "kvctl: warning: nodes before 0.5.0 neither watch the way back, nor remember the Sentinels"
-                    );
                 }
                 pause
             }

@@ -93,7 +93,7 @@ pub(crate) struct Loader<'a> {
     items: Vec<Item>,
     /// The `SET`s of keys that clients do not see.
     hidden: Vec<Call>,
-    /// Of both.
+    /// The size of `items` and `hidden` together.
     bytes: usize,
     tally: Tally,
 }

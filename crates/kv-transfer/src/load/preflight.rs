@@ -8,7 +8,7 @@ use kv_process::runtime::date::unix_time;
 use kv_protocol::command::backend::Capacity;
 use kv_protocol::command::position::hash;
 use kv_protocol::command::program::{Call, DATABASES};
-use kv_protocol::command::{DatabaseCounts, Limits, Program};
+use kv_protocol::command::{DatabaseCounts, Program};
 use kv_protocol::slots::slot;
 use kv_protocol::source::MAX_SKIPPED;
 use kv_protocol::wire::shards::Listed;
@@ -31,9 +31,9 @@ pub(crate) struct Size {
     bytes: usize,
     /// See [`Value::memory_bytes`].
     tree_bytes: Option<usize>,
-    /// Of the string, or of the longest element, as `max_value_bytes` counts it.
+    /// The length of the string or of the longest element, as `max_value_bytes` counts it.
     element: usize,
-    /// Of the string, or of the longest record: what one command must carry.
+    /// The length of the string or of the longest record, which one command must carry.
     record: usize,
 }
 
@@ -58,10 +58,10 @@ pub(crate) struct Preflight {
     capacity: Capacity,
     /// The keys that the cluster can hold.
     counts: DatabaseCounts,
-    /// Of the keys that it has now.
+    /// The memory of the keys that the cluster has now.
     used_memory: Option<u64>,
     keeps_present_keys: bool,
-    /// In place of that, in a cluster with shards: those of each shard.
+    /// Each shard with the keys that it can hold. Without shards this is empty, and `counts` applies.
     shards: Vec<(Listed, DatabaseCounts)>,
     libraries: BTreeSet<Bytes>,
     /// See [`Link::skipped`](kv_protocol::source::Link::skipped). It ends one key after its limit.
@@ -73,16 +73,14 @@ pub(crate) struct Preflight {
 }
 
 impl Preflight {
-    /// Asks the cluster what it can hold. Nodes of 0.2.0 do not report that: `assumed` applies.
+    /// Asks the cluster what it can hold.
     ///
     /// # Errors
     /// No node answers.
-    pub(crate) fn begin(clerk: &Clerk, assumed: Limits) -> Result<Preflight, String> {
-        let capacity = clerk.capacity().map_err(|error| error.to_string())?;
-        let now_ms = unix_time().as_millis() as u64;
-        let mut capacity = capacity.unwrap_or(Capacity::new(assumed, 0, now_ms));
-        // One wrong date must not cost a key.
-        capacity.time_ms = capacity.time_ms.min(now_ms);
+    pub(crate) fn begin(clerk: &Clerk) -> Result<Preflight, String> {
+        let mut capacity = clerk.capacity().map_err(|error| error.to_string())?;
+        // The earlier of the two clocks counts, so that one wrong clock lets no key expire.
+        capacity.time_ms = capacity.time_ms.min(unix_time().as_millis() as u64);
         let (has_shards, mut shards) = clerk.shard_capacities().map_err(|error| error.to_string())?;
         let used_memory = shards.pop_if(|_| !has_shards).and_then(|own| own.used_memory);
         Ok(Preflight {

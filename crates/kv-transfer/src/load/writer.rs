@@ -2,25 +2,21 @@
 //!
 //! Each write is a transaction in a session of the clerk. So a retry after an unknown outcome gets
 //! the reply of the first attempt, and neither it nor a late copy undoes what a client has done
-//! since. The [commands](kv_protocol::command::load) depend on the members:
-//!
-//! | | all have `LOAD` | one is older |
-//! |---|---|---|
-//! | small keys | one `LOAD` for many keys of a shard | `SET` and `RECORDS` for keys of one slot |
-//! | a large collection | staged in a reserved key | staged in a visible key of its slot, renamed |
+//! since. The [commands](kv_protocol::command::load) are one `LOAD` for many small keys of a shard,
+//! and a `LOADPART` for each part of a large collection, which is staged in a reserved key.
 //!
 //! `SET NX` alone is not safe to retry: it would bring back a key that a client has deleted since
 //! the first attempt. When a slot moves, a staged collection stays behind, and is staged again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kv_client::{Clerk, ClerkError, TransactionOutcome};
+use kv_client::{Clerk, ClerkError};
 use kv_process::runtime::at_once;
 use kv_protocol::command::backend::Capacity;
-use kv_protocol::command::load::{Content, EVICT, Entry, Expiry, Fate, Likeness, REPLACE, STAGE_TTL_MS};
-use kv_protocol::command::{Call, Choice, Compare, Program, Reply, Test};
-use kv_protocol::slots::{ShardId, slot};
+use kv_protocol::command::load::{Content, EVICT, Entry, Expiry, Fate, Likeness, REPLACE};
+use kv_protocol::command::{Call, Choice, Program, Reply};
+use kv_protocol::slots::ShardId;
 use kv_protocol::source::FOLLOW_LOAD;
 use kv_values::tunable::Tunable;
 use kv_values::value::{Collection, Value};
@@ -63,9 +59,6 @@ pub(super) struct Writer<'a> {
     evicts: bool,
     /// See [`Source::copy`](kv_protocol::source::Source::copy).
     pub(super) copy: Option<u64>,
-    /// The shards that were asked whether they have `LOAD`.
-    asked: BTreeSet<Option<ShardId>>,
-    has_older_member: bool,
 }
 
 impl<'a> Writer<'a> {
@@ -77,8 +70,6 @@ impl<'a> Writer<'a> {
             replaces: policy.replaces,
             evicts: policy.flags.evict,
             copy: None,
-            asked: BTreeSet::new(),
-            has_older_member: false,
         }
     }
 
@@ -91,10 +82,10 @@ impl<'a> Writer<'a> {
         let parts = items.iter().map(|item| self.part(item, 0)).enumerate();
         let (mut small, large): (Vec<_>, Vec<_>) = parts.partition(|(_, part)| part.is_last());
         while !small.is_empty() {
-            self.learn(small.iter().map(|(_, part)| part.item))?;
+            self.refresh_map();
             for batches in self.batches(&small).chunks(TRANSACTIONS) {
                 let results =
-                    at_once(batches, |batch| self.write_small(&Vec::from_iter(batch.iter().map(|it| &it.1))));
+                    at_once(batches, |batch| self.load(batch[0].1.item, batch.iter().map(|it| it.1.entry())));
                 for (batch, result) in batches.iter().zip(results) {
                     batch.iter().zip(result?).for_each(|((index, _), fate)| fates[*index] = fate);
                 }
@@ -103,23 +94,22 @@ impl<'a> Writer<'a> {
             small.retain(|(index, _)| fates[*index] == Fate::Redirected);
         }
         for (index, part) in large {
-            self.learn([part.item].into_iter())?;
+            self.refresh_map();
             fates[index] = self.write_large(part.item)?;
         }
         Ok(fates)
     }
 
-    /// Compares the keys of the cluster with those of the source. Beside an older member, and for a
-    /// user who may not read them, all keys that exist count as different.
+    /// Compares the keys of the cluster with those of the source. For a user who may not read
+    /// them, all keys that exist count as different.
     ///
     /// # Errors
     /// The cluster does not answer.
     pub(super) fn compare(&mut self, items: &[&Item]) -> Result<Vec<Likeness>, String> {
-        self.learn(items.iter().copied())?;
-        let compared = if self.has_older_member { None } else { Some(self.compare_values(items)) };
-        let result = match compared {
-            None | Some(Err(ClerkError::Invalid { .. })) => self.find(items),
-            Some(result) => result,
+        self.refresh_map();
+        let result = match self.compare_values(items) {
+            Err(ClerkError::Invalid { .. }) => self.find(items),
+            result => result,
         };
         result.map_err(|error| error.to_string())
     }
@@ -156,24 +146,11 @@ impl<'a> Writer<'a> {
         Ok(self.clerk.replies(&programs)?.into_iter().map(likeness).collect())
     }
 
-    /// Learns which shards have these keys, and whether all their members have `LOAD`.
-    fn learn<'i>(&mut self, items: impl Iterator<Item = &'i Item>) -> Result<(), String> {
+    /// Learns which shard has which slots.
+    fn refresh_map(&self) {
         if self.has_shards {
             self.clerk.refresh_map();
         }
-        for item in items {
-            if self.has_older_member || !self.asked.insert(self.clerk.shard_of(&item.key)) {
-                continue;
-            }
-            // It has no entries. Only a write is refused because of another member.
-            let words = vec!["LOAD".into(), text(0), item.key.clone(), Bytes::new()];
-            match self.clerk.replies(&[Program::Single(self.permitted(Call { database: 0, words }))]) {
-                Ok(_) => {}
-                Err(ClerkError::Invalid { .. }) => self.has_older_member = true,
-                Err(error) => return Err(error.to_string()),
-            }
-        }
-        Ok(())
     }
 
     /// The most that one transaction may weigh in this cluster.
@@ -200,13 +177,9 @@ impl<'a> Writer<'a> {
     /// Divides keys into those that one transaction can write.
     fn batches<'p, 'i>(&self, parts: &'p [(usize, Part<'i>)]) -> Vec<Vec<&'p (usize, Part<'i>)>> {
         let mut full = Vec::new();
-        let mut open: BTreeMap<Option<u16>, (usize, Vec<_>)> = BTreeMap::new();
+        let mut open: BTreeMap<Option<ShardId>, (usize, Vec<_>)> = BTreeMap::new();
         for indexed @ (_, part) in parts {
-            let group = match self.has_older_member && self.has_shards {
-                true => Some(slot(&part.item.key)),
-                false => self.clerk.shard_of(&part.item.key),
-            };
-            let (weight, batch) = open.entry(group).or_default();
+            let (weight, batch) = open.entry(self.clerk.shard_of(&part.item.key)).or_default();
             if !batch.is_empty() && *weight + part.weight() > self.weight() {
                 full.push(std::mem::take(batch));
                 *weight = 0;
@@ -218,23 +191,8 @@ impl<'a> Writer<'a> {
         full
     }
 
-    /// Writes whole values in one transaction. Those that are [`Fate::Redirected`] are to be sent
-    /// again.
-    fn write_small(&self, parts: &[&Part<'_>]) -> Result<Vec<Fate>, String> {
-        let first = parts[0].item;
-        if !self.has_older_member {
-            return self.load(first, parts.iter().map(|part| part.entry()));
-        }
-        let kept = || parts.iter().map(|part| part.item).filter(|_| !self.replaces);
-        let absent = kept().map(|item| item.test(&item.key, Test::Missing)).collect();
-        let writes = parts.iter().flat_map(|part| part.older_calls()).collect();
-        let lookups = kept().map(|item| item.call("EXISTS", [])).collect();
-        let TransactionOutcome { holds, replies, .. } = self.choose(first, absent, writes, lookups)?;
-        let fate = |exists| if exists == Reply::Integer(0) { Fate::Redirected } else { Fate::Present };
-        Ok(if holds { vec![Fate::Written; parts.len()] } else { replies.into_iter().map(fate).collect() })
-    }
-
-    /// Executes a `LOAD` at the shard of its `first` key.
+    /// Executes a `LOAD` at the shard of its `first` key. The caller sends the entries that are
+    /// [`Fate::Redirected`] again.
     fn load<'e>(&self, first: &Item, entries: impl Iterator<Item = Entry<'e>>) -> Result<Vec<Fate>, String> {
         let mut encoded = Vec::new();
         let mut count = 0;
@@ -259,11 +217,9 @@ impl<'a> Writer<'a> {
         for _ in 0..STAGINGS {
             // The commands of the store take numbers of 63 bits.
             let stage = fiber_runtime::random() >> 1;
-            let fate = match self.has_older_member {
-                true => self.stage_visibly(&item, stage),
-                false => self.stage(&item, stage),
-            };
-            match fate? {
+            // If the parts cannot be dropped either, they expire.
+            let drop_parts = Program::Single(self.permitted(item.call("LOADDROP", [text(stage)])));
+            match self.stage(&item, stage).inspect_err(|_| drop(self.clerk.replies(&[drop_parts])))? {
                 Fate::Lost => tracing::debug!(
                     target: "kvserver::ctl::load::writer",
                     "a staged collection is lost"
@@ -273,7 +229,7 @@ impl<'a> Writer<'a> {
             // A hash is also lost if all of its fields so far expire. The time of the log stands
             // still for a copy.
             let capacity = self.clerk.capacity().map_err(|error| error.to_string())?;
-            let time_ms = capacity.filter(|_| self.copy.is_none()).map_or(0, |it| it.time_ms);
+            let time_ms = if self.copy.is_none() { capacity.time_ms } else { 0 };
             if let Value::Collection(collection) = &mut item.value
                 && collection.has_expired_fields(time_ms)
             {
@@ -291,84 +247,27 @@ impl<'a> Writer<'a> {
 
     /// Builds a collection in a reserved key, and publishes it.
     fn stage(&self, item: &Item, stage: u64) -> Result<Fate, String> {
-        let add = |part: &Part<'_>| {
-            let options = [(part.rank == 0).then_some("NEW"), self.evicts.then_some("EVICT")];
-            let arguments = [text(stage), item.kind(), part.bytes.clone()];
+        let mut rank = 0;
+        while rank < item.len() {
+            let part = self.part(item, rank);
+            let options = [(rank == 0).then_some("NEW"), self.evicts.then_some("EVICT")];
+            let arguments = [text(stage), item.kind(), part.bytes];
             let arguments = arguments.into_iter().chain(options.into_iter().flatten().map(Bytes::from));
-            Ok(self.execute(item, item.call("LOADPART", arguments))? == Reply::Integer(1))
-        };
-        let entry = item.entry(Content::Staged(stage));
-        let publish = || Ok(self.load(item, [entry].into_iter())?[0]);
-        self.build(item, add, publish, item.call("LOADDROP", [text(stage)]))
-    }
-
-    /// Builds a collection in an ordinary key with a TTL in the item's slot, and publishes it.
-    fn stage_visibly(&self, item: &Item, stage: u64) -> Result<Fate, String> {
-        let own = slot(&item.key);
-        let tag = (0_u32..).find(|number| slot(number.to_string().as_bytes()) == own);
-        let name = Bytes::from(format!("{{{}}}kvctl-load:{stage:x}", tag.expect("each slot has a number")));
-        let call = |command, arguments: &[Bytes]| call(item.database, command, &name, arguments.to_vec());
-        let is_staged = || item.test(&name, Test::Exists);
-        let add = |part: &Part<'_>| {
-            let records = call("RECORDS", &[item.kind(), text(part.rank), part.bytes.clone()]);
-            let writes = vec![records, call("PEXPIRE", &[text(STAGE_TTL_MS)])];
-            Ok(self.choose(item, Vec::from_iter((part.rank > 0).then(is_staged)), writes, Vec::new())?.holds)
-        };
-        let publish = || {
-            let absent = (!self.replaces).then(|| item.test(&item.key, Test::Missing));
-            let rename = call("RENAME", std::slice::from_ref(&item.key));
-            let writes = vec![rename, item.expiry_call().unwrap_or_else(|| item.call("PERSIST", []))];
-            let compares = absent.into_iter().chain([is_staged()]).collect();
-            Ok(match self.choose(item, compares, writes, vec![call("DEL", &[])])? {
-                TransactionOutcome { holds: true, .. } => Fate::Written,
-                outcome if outcome.replies == [Reply::Integer(0)] => Fate::Lost,
-                _ => Fate::Present,
-            })
-        };
-        self.build(item, add, publish, call("DEL", &[]))
-    }
-
-    /// Calls `add` for each part while that finds the earlier ones, and then `publish`. After an
-    /// error, `discard` frees the memory of the parts.
-    fn build(
-        &self,
-        item: &Item,
-        add: impl Fn(&Part<'_>) -> Result<bool, String>,
-        publish: impl FnOnce() -> Result<Fate, String>,
-        discard: Call,
-    ) -> Result<Fate, String> {
-        let attempt = || {
-            let mut rank = 0;
-            while rank < item.len() {
-                let part = self.part(item, rank);
-                let is_added = add(&part)?;
-                if !is_added {
-                    return Ok(Fate::Lost);
-                }
-                rank = part.next;
+            if self.execute(item, item.call("LOADPART", arguments))? != Reply::Integer(1) {
+                return Ok(Fate::Lost);
             }
-            tracing::debug!(target: "kvserver::ctl::load::writer", "a staged collection is published");
-            publish()
-        };
-        // If this fails, too, the parts expire.
-        attempt().inspect_err(|_| drop(self.clerk.replies(&[Program::Single(self.permitted(discard))])))
+            rank = part.next;
+        }
+        tracing::debug!(target: "kvserver::ctl::load::writer", "a staged collection is published");
+        Ok(self.load(item, [item.entry(Content::Staged(stage))].into_iter())?[0])
     }
 
     /// Executes a command with the slot of `item`.
     fn execute(&self, item: &Item, call: Call) -> Result<Reply, String> {
-        Ok(self.choose(item, Vec::new(), vec![call], Vec::new())?.replies.pop().unwrap_or(Reply::Null))
-    }
-
-    fn choose(
-        &self,
-        item: &Item,
-        compares: Vec<Compare>,
-        then: Vec<Call>,
-        otherwise: Vec<Call>,
-    ) -> Result<TransactionOutcome, String> {
-        let permitted = |calls: Vec<Call>| calls.into_iter().map(|call| self.permitted(call)).collect();
-        let choice = Choice::new(compares, permitted(then), permitted(otherwise));
-        self.clerk.choose_until_done(&item.key, choice).map_err(|error| error.to_string())
+        let choice = Choice::new(Vec::new(), vec![self.permitted(call)], Vec::new());
+        let mut outcome =
+            self.clerk.choose_until_done(&item.key, choice).map_err(|error| error.to_string())?;
+        Ok(outcome.replies.pop().unwrap_or(Reply::Null))
     }
 
     /// Returns a write in the form that a cluster takes while it follows a source.
@@ -400,19 +299,8 @@ impl Item {
     }
 
     fn call(&self, command: &'static str, arguments: impl IntoIterator<Item = Bytes>) -> Call {
-        call(self.database, command, &self.key, arguments)
-    }
-
-    fn test(&self, key: &Bytes, test: Test) -> Compare {
-        Compare { database: self.database, key: key.clone(), test }
-    }
-
-    fn expiry_call(&self) -> Option<Call> {
-        match self.expiry {
-            Expiry::Never => None,
-            Expiry::At(time) => Some(self.call("PEXPIREAT", [text(time)])),
-            Expiry::After(time) => Some(self.call("PEXPIRE", [text(time)])),
-        }
+        let words = [command.into(), self.key.clone()].into_iter().chain(arguments).collect();
+        Call { database: self.database, words }
     }
 }
 
@@ -421,9 +309,9 @@ impl Part<'_> {
         self.next == self.item.len()
     }
 
-    /// Older members get the name up to four times.
+    /// The name counts twice, because a `LOAD` repeats its first key.
     fn weight(&self) -> usize {
-        KEY_WEIGHT + 4 * self.item.key.len() + self.bytes.len() + RECORD_WEIGHT * (self.next - self.rank)
+        KEY_WEIGHT + 2 * self.item.key.len() + self.bytes.len() + RECORD_WEIGHT * (self.next - self.rank)
     }
 
     fn entry(&self) -> Entry<'_> {
@@ -432,25 +320,6 @@ impl Part<'_> {
             None => Content::String(&self.bytes),
         })
     }
-
-    /// The commands that write a whole value for an older member.
-    fn older_calls(&self) -> impl Iterator<Item = Call> {
-        let Part { item, bytes, .. } = self;
-        let write = match item.collection() {
-            Some(_) => item.call("RECORDS", [item.kind(), text(0), bytes.clone()]),
-            None => item.call("SET", [bytes.clone()]),
-        };
-        [write].into_iter().chain(item.expiry_call())
-    }
-}
-
-fn call(
-    database: u8,
-    command: &'static str,
-    key: &Bytes,
-    arguments: impl IntoIterator<Item = Bytes>,
-) -> Call {
-    Call { database, words: [command.into(), key.clone()].into_iter().chain(arguments).collect() }
 }
 
 fn text(number: impl ToString) -> Bytes {

@@ -19,7 +19,7 @@ use clap::Args;
 use kv_archive::bucket::BucketError;
 use kv_client::{Clerk, ClerkError};
 use kv_process::runtime::date::unix_time;
-use kv_protocol::command::{Call, Error, Limits, Program, Reply};
+use kv_protocol::command::{Call, Error, Program, Reply};
 use kv_protocol::slots::{Slots, slot};
 use kv_protocol::wire::Extent;
 use kv_store::acl::record;
@@ -85,14 +85,8 @@ struct Rest {
 
 impl Job {
     /// `has_keys` says that a whole source goes into a cluster that has keys.
-    pub fn run(
-        &self,
-        clerk: &Clerk,
-        sources: &[Source],
-        assumed: Limits,
-        has_keys: bool,
-    ) -> Result<Loaded, String> {
-        let mut preflight = Preflight::begin(clerk, assumed)?;
+    pub fn run(&self, clerk: &Clerk, sources: &[Source], has_keys: bool) -> Result<Loaded, String> {
+        let mut preflight = Preflight::begin(clerk)?;
         let now_ms = preflight.time_ms();
         let mut rest = self.check_keys(sources, &mut preflight)?;
         let has_own_keys = || has_keys && !self.is_unfinished(clerk, sources);
@@ -313,7 +307,7 @@ pub fn restore_file(
     let mut job = Job { force, ..Job::default() };
     job.selection.patterns.push(pattern.to_owned());
     let source = Source { file: open_backup(path)?, slots: Slots::all(), paused_ms: None };
-    let loaded = job.run(clerk, &[source], crate::import::WIDEST, false)?;
+    let loaded = job.run(clerk, &[source], false)?;
     Ok((loaded.keys, loaded.names.into_values().flatten().map(|(_, key)| key).collect()))
 }
 

@@ -16,7 +16,6 @@ mod watch;
 
 use fiber_runtime::FiberBuilder;
 use kv_client::{BlockingClerk, Clerk};
-use kv_protocol::command::Limits;
 use redis::{Value as Reply, cmd};
 
 use crate::load::{Expiry, Loaded, Loader, Policy, Preflight, Size};
@@ -43,12 +42,11 @@ pub fn import_server(
     clerk: &BlockingClerk,
     address: ServerAddress,
     only_source: bool,
-    assumed: Limits,
     policy: Policy,
 ) -> Result<Loaded, String> {
     clerk.run(move |clerk| {
         let clerk = clerk.clone();
-        let copy = move || copy_servers(&clerk, &address, only_source, assumed, &policy);
+        let copy = move || copy_servers(&clerk, &address, only_source, &policy);
         FiberBuilder::new().stack_size(STACK_BYTES).spawn(copy).join().unwrap_or_else(|error| error.resume())
     })
 }
@@ -57,7 +55,6 @@ fn copy_servers(
     clerk: &Clerk,
     address: &ServerAddress,
     only_source: bool,
-    assumed: Limits,
     policy: &Policy,
 ) -> Result<Loaded, String> {
     let layout = if only_source { None } else { Layout::ask(address)? };
@@ -67,7 +64,7 @@ fn copy_servers(
         None => problem,
     };
     let unwritten = |problem| format!("nothing is written, because {problem}");
-    let mut preflight = Preflight::begin(clerk, assumed)?;
+    let mut preflight = Preflight::begin(clerk)?;
     if layout.as_ref().is_some_and(|layout| !layout.is_complete()) {
         preflight.lack("some slots of the Redis Cluster have no master".to_owned());
     }

@@ -119,27 +119,3 @@ fn older_members_get_entries_that_they_read_with_the_same_effects() {
         cluster.assert_equal_states();
     });
 }
-
-#[cfg(feature = "sim")]
-#[test]
-fn a_restore_beside_an_older_member_writes_whole_keys_and_keeps_those_of_clients() {
-    in_simulation(|| {
-        let mut cluster = Cluster::prepare(3, &[]);
-        (0..3).for_each(|id| cluster.start_of_version(id, if id == 2 { 8 } else { 9 }, false));
-        cluster.leader();
-        let words = |line: &str| Vec::from_iter(line.split(' ').map(|word| Bytes::from(word.to_owned())));
-        let large = format!("RPUSH large{}", " x".repeat(20_000));
-        let mut model = crate::daemon::sim::Model::default();
-        model.execute(1, &[&large, "RPUSH small x", "MSET kept old missing old"].map(words));
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), model.backup()).unwrap();
-
-        let clerk = kv_client::Clerk::new(cluster.endpoints(), kv_client::ClerkConfig::default()).unwrap();
-        clerk.put("kept", "new").unwrap();
-        assert_eq!(kv_ctl::restore_file(&clerk, file.path(), "*", false), Ok((3, vec!["kept".into()])));
-        let reads = ["LLEN large", "TTL large", "LLEN small", "DBSIZE"]
-            .map(|line| kv_client::Program::Single(kv_client::Call { database: 0, words: words(line) }));
-        assert_eq!(clerk.replies(&reads).unwrap(), [20_000, -1, 1, 4].map(kv_client::Reply::Integer));
-        assert_eq!(clerk.get("kept"), Ok(Some("new".into())));
-    });
-}
