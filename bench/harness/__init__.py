@@ -5,6 +5,7 @@
 - `resp`: a client for single commands.
 - `usage`: what Linux counts for a process and for the machine.
 - `network`, `delay_line`: the sites where servers run, and delayed packets between them.
+- `launcher`: the ports, the configuration file and the processes of nodes. The tests in Python use it, too.
 - `servers`: kvserver and its rivals.
 - `loads`: the load generators.
 - `steady`: clients that work through failovers and restarts, and the check for lost writes.

@@ -4,7 +4,6 @@ import argparse
 import io
 import mmap
 import os
-import random
 import re
 import shutil
 import socket
@@ -14,9 +13,11 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import cast
+
+from harness.launcher import Address, Nodes, free_port, port_range, settings_of
 
 ROOT = Path(__file__).resolve().parents[2]
 TIMEOUT_S = 120
@@ -125,22 +126,17 @@ class ErrorReply(Exception):
 class Node:
     """A node under callgrind, and one connection to it."""
 
-    def __init__(self, program: Path, conf: Path, number: int, port: int, clock: Clock) -> None:
-        self.port = port
+    def __init__(self, launcher: Nodes, number: int, clock: Clock) -> None:
+        self.port = launcher.addresses[number].resp
         self.clock = clock
-        self.profiles = conf.with_name(f"profile{number}")
-        self.log = conf.with_name(f"log{number}")
+        self.profiles = launcher.folder / f"profile{number}"
+        self.log = launcher.log(number)
         self.stream: io.BufferedIOBase | None = None
         valgrind = ["valgrind", "-q", "--tool=callgrind", "--vgdb=no", "--separate-recs=1"]
         valgrind += [f"--dump-before={MARK_FUNCTION}", f"--callgrind-out-file={self.profiles}"]
         environment = {"PATH": os.environ["PATH"], "LD_PRELOAD": str(clock.library)}
-        with self.log.open("wb") as log:
-            command = [*valgrind, str(program), "--id", str(number), "-f", str(conf), "--stop-with-stdin"]
-            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, env=environment)
-
-    def close(self) -> None:
-        self.process.kill()
-        self.process.wait()
+        launcher.start(number, flags=["--stop-with-stdin"], tool=valgrind, stdin=subprocess.PIPE, env=environment)
+        self.process = launcher.processes[number]
 
     def call(self, commands: Iterable[Command]) -> str:
         """Sends a pipeline in one piece, and returns its last reply or the last element of that."""
@@ -201,23 +197,13 @@ class Node:
         return sum(map(int, re.findall(rb"\ntotals: (\d+)", profile))), profile
 
 
-# A node under callgrind binds its ports seconds after they are chosen. Until this process ends, an abstract socket reserves each of them.
-RESERVATIONS: list[socket.socket] = []
+# A node under callgrind binds its ports seconds after they are chosen, so it takes them from a range that the tests in Rust do not use.
+PORTS = port_range(10_000, 12_000)
 
 
-def free_ports(count: int) -> list[int]:
-    """Returns ports below those that the kernel gives to outgoing connections."""
-    ports: list[int] = []
-    for port in random.sample(range(10_000, 12_000), 2000):
-        try:
-            RESERVATIONS.append(socket.create_server(f"\0moon-bench-port-{port}", family=socket.AF_UNIX))
-            socket.create_server(("127.0.0.1", port)).close()
-        except OSError:
-            continue
-        ports.append(port)
-        if len(ports) == count:
-            return ports
-    sys.exit("there are too few free ports")
+def free_addresses(count: int) -> dict[int, Address]:
+    """Returns the addresses of nodes that have no HTTP port."""
+    return {id: Address(free_port(PORTS), free_port(PORTS)) for id in range(count)}
 
 
 def come_to_rest(nodes: list[Node], clock: Clock) -> None:
@@ -239,12 +225,10 @@ def come_to_rest(nodes: list[Node], clock: Clock) -> None:
 def cluster(program: Path, size: int, settings: str = "") -> Iterator[list[Node]]:
     """Runs a cluster. Its leader comes first."""
     with ExitStack() as stack:
-        conf = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="moon-instructions-"))) / "cluster.conf"
-        ports = free_ports(2 * size)
-        lines = (f"node{n}ip=127.0.0.1\nnode{n}resp={ports[n]}\nnode{n}port={ports[size + n]}\n" for n in range(size))
-        conf.write_text(f"{SETTINGS}{settings}data={conf.parent}/data\n{''.join(lines)}")
-        clock = Clock(conf.parent)
-        nodes = [stack.enter_context(closing(Node(program, conf, n, ports[n], clock))) for n in range(size)]
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="moon-instructions-")))
+        launcher = stack.enter_context(Nodes(program, folder, free_addresses(size), settings_of(SETTINGS, settings)))
+        clock = Clock(folder)
+        nodes = [Node(launcher, number, clock) for number in range(size)]
         for node in nodes:
             clock.run_during(node.wait_until_ready)
         come_to_rest(nodes, clock)

@@ -16,8 +16,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from harness import Failure
-from harness.callgrind import TIMEOUT_S, free_ports
-from harness.resp import Client, ErrorReply
+from harness.callgrind import TIMEOUT_S, free_addresses
+from harness.launcher import LOOPBACK, Nodes, settings_of
+from harness.resp import Client
 
 SETTINGS = f"workers=1\nmax_memory=0\nsync=none\nunsafe_no_sync=on\nsnapshot_log_bytes=1GiB\nrequest_timeout_ms={TIMEOUT_S * 1000}\n"
 PROBE = ("SET", "probe", 1)
@@ -56,10 +57,10 @@ class Job:
 class Node:
     """A new node, a connection for the job, and one for the probe."""
 
-    def __init__(self, process: "subprocess.Popen[bytes]", port: int) -> None:
-        self.own = connect(process, port)
-        self.probe = connect(process, port)
-        threads = Path(f"/proc/{process.pid}/task").iterdir()
+    def __init__(self, launcher: Nodes) -> None:
+        self.own = launcher.wait("the node to take writes", lambda: connect(launcher))
+        self.probe = connect(launcher)
+        threads = Path(f"/proc/{launcher.processes[0].pid}/task").iterdir()
         self.worker = next(thread for thread in threads if (thread / "comm").read_text() == "kv-0\n") / "schedstat"
         before = self.cpu_ms()
         for _ in range(IDLE_PROBES):
@@ -100,34 +101,23 @@ class Node:
         return longest
 
 
-def connect(process: "subprocess.Popen[bytes]", port: int) -> Client:
-    """Returns a connection to a node that takes writes."""
-    end = time.monotonic() + TIMEOUT_S
-    while True:
-        try:
-            client = Client(socket.create_connection(("127.0.0.1", port), TIMEOUT_S))
-            client.call(*PROBE)
-            return client
-        except (OSError, ErrorReply) as error:
-            if process.poll() is not None or time.monotonic() > end:
-                raise Failure(f"a node does not start: {error}") from error
-        time.sleep(0.05)
+def connect(launcher: Nodes) -> Client:
+    """Returns a connection on which the node has taken a write."""
+    client = Client(socket.create_connection((LOOPBACK, launcher.addresses[0].resp), TIMEOUT_S))
+    client.call(*PROBE)
+    return client
 
 
 @contextmanager
 def new_node(program: Path) -> Iterator[Node]:
-    with tempfile.TemporaryDirectory(prefix="moon-holds-") as folder:
-        resp, peer = free_ports(2)
-        conf = Path(folder) / "node.conf"
-        conf.write_text(f"{SETTINGS}data={folder}/data\nnode0ip=127.0.0.1\nnode0resp={resp}\nnode0port={peer}\n")
-        command = [str(program), "--id", "0", "-f", str(conf), "--stop-with-stdin"]
-        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-            try:
-                node = Node(process, resp)
-                with node.own, node.probe:
-                    yield node
-            finally:
-                process.kill()
+    with (
+        tempfile.TemporaryDirectory(prefix="moon-holds-") as folder,
+        Nodes(program, Path(folder), free_addresses(1), settings_of(SETTINGS)) as launcher,
+    ):
+        launcher.start(flags=["--stop-with-stdin"], stdin=subprocess.PIPE)
+        node = Node(launcher)
+        with node.own, node.probe:
+            yield node
 
 
 def longest_hold(program: Path, job: Job, size: int, expand: Expand) -> float:

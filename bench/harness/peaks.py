@@ -14,8 +14,8 @@ from harness.script import progress
 from harness.servers import Kvserver
 
 MIB = 1 << 20
-# The factors of the data in the formulas. Releases up to 0.4.0 need more memory.
-MEMORY_FACTOR, OLD_MEMORY_FACTOR, DISK_FACTOR = 1.5, 2, 4
+# The factors of the data in the formulas.
+MEMORY_FACTOR, DISK_FACTOR = 1.5, 4
 # With less available memory the script ends, before the kernel kills some process.
 LEAST_AVAILABLE = 256 * MIB
 
@@ -36,8 +36,7 @@ class Peaks(contextlib.AbstractContextManager["Peaks"]):
         self.clusters = clusters
         # The most data that each cluster has had: its nodes are sized for that.
         self.data: dict[Kvserver, float] = {}
-        # By cluster and by the factor for the release of a node.
-        self.memory: dict[tuple[Kvserver, float], int] = {}
+        self.memory: dict[Kvserver, int] = {}
         self.disk: dict[Kvserver, int] = {}
         self.tool_memory = 0
         self.lock = threading.Lock()
@@ -72,8 +71,7 @@ class Peaks(contextlib.AbstractContextManager["Peaks"]):
                     with contextlib.suppress(OSError, IndexError, ValueError):
                         pid = node.pid
                         tools.discard(pid)
-                        factor = MEMORY_FACTOR if Path(f"/proc/{pid}/exe").samefile(cluster.program) else OLD_MEMORY_FACTOR
-                        self.memory[cluster, factor] = max(self.memory.get((cluster, factor), 0), usage.take_most_resident_bytes(pid))
+                        self.memory[cluster] = max(self.memory.get(cluster, 0), usage.take_most_resident_bytes(pid))
                         self.disk[cluster] = max(self.disk.get(cluster, 0), sum(usage.file_sizes(cluster.data_directory(node))))
             for pid in tools:
                 with contextlib.suppress(OSError, IndexError):
@@ -88,7 +86,7 @@ class Peaks(contextlib.AbstractContextManager["Peaks"]):
             data, budgets[cluster] = cluster.leader().metrics("kv_memory_used_bytes", "kv_budget_limit_bytes")
             self.data[cluster] = max(self.data.get(cluster, 0), data)
         with self.lock:
-            memory = [Peak(used, factor * self.data[it] + budgets[it] + 72 * MIB) for (it, factor), used in self.memory.items()]
+            memory = [Peak(used, MEMORY_FACTOR * self.data[it] + budgets[it] + 72 * MIB) for it, used in self.memory.items()]
             disk = [Peak(used, DISK_FACTOR * self.data[it] + 4 * snapshot_log_bytes(it) + 64 * MIB) for it, used in self.disk.items()]
             tool_memory = self.tool_memory
             self.memory, self.disk, self.tool_memory = {}, {}, 0
@@ -96,4 +94,4 @@ class Peaks(contextlib.AbstractContextManager["Peaks"]):
 
 
 def snapshot_log_bytes(cluster: Kvserver) -> int:
-    return script.size(cluster.settings.get("snapshot_log_bytes", "64MiB").rpartition("=")[2])
+    return script.size(str(cluster.settings.get("snapshot_log_bytes", "64MiB")))

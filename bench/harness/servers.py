@@ -1,31 +1,24 @@
 """Starts, inspects and stops kvserver and its rivals. Every server but `everysec` has each write on disk before its reply."""
 
 import contextlib
-import http.client
-import itertools
 import json
 import math
 import os
 import shutil
 import signal
-import socket
-import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Self
 
-from harness import Failure, programs, usage
+from harness import Failure, launcher, programs, usage
+from harness.launcher import LOOPBACK, NOT_READY, PATIENCE, Address, Nodes, free_port, settings_of
 from harness.network import Site
 from harness.resp import Client
 from harness.script import Session, progress
 
-# How long a server may take to start, to stop, to answer or to become idle, in seconds.
-PATIENCE = 120
-# Below the ports that Linux gives to outgoing connections.
-PORTS = itertools.count(24_000 + os.getpid() % 40 * 200)
-# The offset of the cluster ports: more than the ports that one run takes.
+# The offset of the cluster ports is larger than the number of ports that one run takes.
 PORT_OFFSET = 300
 # How long a change of the shards may take, in seconds.
 RESHARDING_TIMEOUT = 900
@@ -54,14 +47,6 @@ def describe(names: Sequence[str]) -> str:
     return "\n".join(f"  {name:10} {CONTESTANTS[name]}" for name in names)
 
 
-def free_port() -> int:
-    while True:
-        port = next(PORTS)
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            probe.bind(("127.0.0.1", port))
-            return port
-
-
 class Node:
     """A process of a server. `port` is the one for clients, and `http` the one for status and metrics."""
 
@@ -80,24 +65,18 @@ class Node:
         return f"127.0.0.1:{self.port}"
 
     def start(self) -> None:
-        with self.log.open("ab") as log:
-            self.process: subprocess.Popen[bytes] = self.site.call(
-                lambda: subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-            )
+        self.process: launcher.Process = self.site.call(lambda: launcher.spawn(self.command, self.log))
         self.should_run = True
 
     def stop(self) -> None:
         """Shuts the process down gracefully."""
-        self.process.terminate()
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            self.process.wait(PATIENCE)
-        self.kill()
+        launcher.stop(self.process)
+        self.should_run = False
 
     def kill(self) -> None:
         self.should_run = False
         children = usage.children(self.pid) if self.process.poll() is None else []
-        self.process.kill()
-        self.process.wait()
+        launcher.kill(self.process)
         for child in children:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(child, signal.SIGKILL)
@@ -125,11 +104,7 @@ class Node:
         return self.get("/readyz")[0] == 200
 
     def get(self, path: str) -> tuple[int, str]:
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.http)) as connection:
-            connection.sock = self.site.connect(self.http, 10)
-            connection.request("GET", path)
-            response = connection.getresponse()
-            return response.status, response.read().decode()
+        return launcher.request(self.site.connect(self.http, 10), path)
 
     def status(self) -> dict[str, Any]:
         return json.loads(self.page("/status"))
@@ -200,20 +175,15 @@ class Server(contextlib.AbstractContextManager["Server"]):
 
     def wait_for(self, what: str, look: Callable[[], Any], patience: float = PATIENCE) -> Any:
         """Repeats `look` until it returns a true value without an error, and returns that."""
-        began, last_error = time.monotonic(), ""
+        return launcher.wait(f"{self.title} to {what}", look, patience, NOT_READY, self.check_running)
+
+    def check_running(self) -> None:
         # Another thread may end the server, after a signal.
-        while time.monotonic() < began + patience and not self.has_ended:
-            for node in self.nodes:
-                if node.should_run and node.process.poll() is not None:
-                    raise Failure(f"{self.title} has exited:\n{node.log.read_text(errors='replace')[-1000:]}")
-            try:
-                if found := look():
-                    return found
-            except (Failure, OSError, ValueError, http.client.HTTPException) as error:
-                last_error = f": {error}"
-            # A long wait takes little CPU time, and ends at most 1 % late.
-            time.sleep(max(0.02, (time.monotonic() - began) / 100))
-        raise Failure(f"{self.title} does not {what} within {patience:.0f} s{last_error}")
+        if self.has_ended:
+            raise Failure(f"{self.title} has been stopped")
+        for node in self.nodes:
+            if node.should_run and node.process.poll() is not None:
+                raise Failure(f"{self.title} has exited:\n{launcher.tail(node.log)}")
 
     def is_saving(self) -> bool:
         """Returns whether a snapshot or a rewrite of the log is in progress."""
@@ -250,41 +220,33 @@ class Kvserver(Server):
         self.program = program or session.programs.own("kvserver")
         self.sites = sites or [Site()] * nodes
         workers = math.ceil(len(os.sched_getaffinity(0)) / nodes)
-        self.settings = {line.partition("=")[0]: line for line in (f"workers={workers}", *settings, *session.options.set)}
+        self.settings = settings_of(f"workers={workers}", *settings, *session.options.set)
 
     def start(self) -> None:
-        self.ports = [(site, free_port(), free_port(), free_port()) for site in self.sites]
-        self.write_conf()
-        for _ in self.sites:
-            self.start_next()
+        addresses = {id: Address.free(site.ip, LOOPBACK) for id, site in enumerate(self.sites)}
+        self.launcher = Nodes(self.program, self.directory, addresses, self.settings, data=self.directory)
+        for site in self.sites:
+            self.start_next(site)
 
     def start_newcomer(self) -> str:
         """Starts a node that waits to be added. Returns its peer port."""
-        site, peer = Site(), free_port()
-        self.ports.append((site, peer, free_port(), free_port()))
-        self.write_conf()
-        self.start_next("--join")
-        return f"{site.ip}:{peer}"
+        address = self.launcher.addresses[len(self.nodes)] = Address.free()
+        self.launcher.write_conf()
+        self.start_next(Site(), "--join")
+        return f"{address.ip}:{address.peer}"
 
     def forget_newcomer(self) -> None:
         self.nodes.pop().kill()
-        self.ports.pop()
-        self.write_conf()
+        del self.launcher.addresses[len(self.nodes)]
+        self.launcher.write_conf()
 
-    def start_next(self, *flags: str) -> None:
+    def start_next(self, site: Site, *flags: str) -> None:
         id = len(self.nodes)
-        site, _, resp, status = self.ports[id]
-        self.add([self.program, "--id", id, "-f", self.directory / "kv.conf", "--data", self.directory, *flags], resp, status, site)
-
-    def write_conf(self, *further_lines: str) -> None:
-        lines = [*self.settings.values(), *further_lines]
-        for id, (site, peer, resp, status) in enumerate(self.ports):
-            lines += [f"node{id}ip={site.ip}", f"node{id}port={peer}"]
-            lines += [f"node{id}resp=127.0.0.1:{resp}", f"node{id}http=127.0.0.1:{status}"]
-        (self.directory / "kv.conf").write_text("\n".join(lines) + "\n")
+        address = self.launcher.addresses[id]
+        self.add([*self.launcher.command(id), *flags], address.resp, address.http, site)
 
     def peer_ports(self) -> str:
-        return ",".join(f"{site.ip}:{peer}" for site, peer, *_ in self.ports)
+        return ",".join(f"{address.ip}:{address.peer}" for address in self.launcher.addresses.values())
 
     def is_ready(self) -> bool:
         """Also requires that all nodes know the same leader, and have applied what it had committed."""
@@ -308,8 +270,7 @@ class Kvserver(Server):
 
     def ctl(self, *words: object, timeout: float = 2 * PATIENCE) -> str:
         """Runs kvctl, and returns what it prints."""
-        flags = ["-f", self.directory / "kv.conf", "--timeout-ms", 1000 * PATIENCE]
-        return programs.output(self.program, "ctl", *flags, *words, timeout=timeout)
+        return self.launcher.ctl("--timeout-ms", 1000 * PATIENCE, *words, timeout=timeout)
 
     def shard_command(self, *words: object) -> dict[str, Any]:
         """Runs `kvctl shard`, and returns its report."""

@@ -3,13 +3,13 @@
 import random
 import socket
 import subprocess
-import sys
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from harness.resp import Client, Command, ErrorReply
+from harness.callgrind import free_addresses
+from harness.launcher import Nodes
+from harness.resp import Client, Command
 
 CONNECTIONS = 24
 TIMEOUT_S = 120
@@ -106,43 +106,27 @@ def queue_jobs(port: int, rounds: int) -> None:
                 client.receive()
 
 
-class Cluster:
-    """The nodes of one shard."""
+class Cluster(Nodes):
+    """The nodes of one shard. While they run, the first of `ports` is the Redis port of the leader."""
 
-    def __init__(self, program: Path, folder: Path, ports: list[int]) -> None:
-        self.program = program
-        self.conf = folder / f"{ports[0]}.conf"
-        self.peer_ports, self.ports = ports[::2], ports[1::2]
-        nodes = (f"node{n}ip=127.0.0.1\nnode{n}port={peer}\nnode{n}resp={self.ports[n]}\n" for n, peer in enumerate(self.peer_ports))
-        self.conf.write_text(
-            f"cluster=train-{ports[0]}\ndata={folder}/{ports[0]}\nworkers={len(self.ports) // 2 + 1}\nlog_level=error\nelection_ms=3000\n"
-            f"request_timeout_ms={TIMEOUT_S * 1000}\n{''.join(nodes)}"
-        )
+    def __init__(self, program: Path, folder: Path, size: int) -> None:
+        folder.mkdir()
+        settings = {"cluster": folder.name, "workers": size // 2 + 1, "log_level": "error", "election_ms": 3000}
+        super().__init__(program, folder, free_addresses(size), settings | {"request_timeout_ms": TIMEOUT_S * 1000})
+        self.ports = [address.resp for address in self.addresses.values()]
 
     @contextmanager
-    def running(self, tool: Sequence[str] = ()) -> Iterator[None]:
-        """Runs the nodes under a tool. They write their profiles when they end."""
-        commands = ([*tool, str(self.program), "--id", str(n), "-f", str(self.conf), "--stop-with-stdin"] for n in range(len(self.ports)))
-        with ExitStack() as stack:
-            nodes = [stack.enter_context(subprocess.Popen(it, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)) for it in commands]
-            self.ports.sort(key=lambda port: leads(port, nodes), reverse=True)
+    def running(self) -> Iterator[None]:
+        """Runs the nodes. They write their profiles when they shut down."""
+        with self:
+            self.start(flags=["--stop-with-stdin"], stdin=subprocess.PIPE)
+            self.ports.sort(key=lambda port: self.wait("a node to take writes", lambda: role(port)) != "leader")
             yield
-        if any(node.returncode for node in nodes):
-            sys.exit("a node has failed")
-
-    def ctl(self, *words: str) -> None:
-        subprocess.run([str(self.program), "ctl", "-f", str(self.conf), *words], stdout=subprocess.DEVNULL, check=True)
+            self.stop()
 
 
-def leads(port: int, nodes: list[subprocess.Popen[bytes]]) -> bool:
-    """Waits until a node takes writes."""
-    deadline = time.monotonic() + TIMEOUT_S
-    while True:
-        try:
-            with connect(port) as client:
-                client.call("SADD", "ready", "yes")
-                return client.info("raft")["raft_role"] == "leader"
-        except (ConnectionRefusedError, ErrorReply) as error:
-            if any(node.poll() is not None for node in nodes) or time.monotonic() > deadline:
-                sys.exit(f"a node does not start: {error}")
-        time.sleep(0.1)
+def role(port: int) -> str:
+    """Returns the role of a node, and fails unless the node takes writes."""
+    with connect(port) as client:
+        client.call("SADD", "ready", "yes")
+        return client.info("raft")["raft_role"]

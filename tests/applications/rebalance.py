@@ -16,10 +16,12 @@ import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from run import PATIENCE, Applications, wait
+sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
 
-# A loopback address of this run alone, so the ports can be fixed.
-HOST = f"127.77.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
+from harness.launcher import OWN_LOOPBACK as HOST
+from harness.launcher import Address, Nodes, tail, wait
+from run import PATIENCE, Applications
+
 PEER_PORT, REDIS_PORT, CLUSTER_PORT = 11_000, 11_010, 11_020
 NODES = int(os.environ.get("SHARD_NODES", "1"))
 # Slots move between all shards, and each shard keeps some.
@@ -55,40 +57,34 @@ def move_slots(program: str, applications: Applications) -> None:
                 benchmark()
                 nodes_agree()
             moving.result()
-            wait("agreement of the nodes", nodes_agree)
+            wait("agreement of the nodes", nodes_agree, PATIENCE)
             applications.go_on()
             print(f"shard {move}: all applications went on", flush=True)
 
 
 def maintain(program: str, commands: Sequence[str], shards: int, nodes: int, work: Callable[[str, Applications], None]) -> bool:
-    """Does planned work on a new store while the commands run. `nodes` counts for each shard. Returns whether all is well."""
+    """Does planned work on a new store while the commands run. Each shard has `nodes` nodes. Returns whether all commands pass."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="rebalance-") as directory:
-        conf, log = Path(directory, "kv.conf"), Path(directory, "log")
-        lines = (f"node{id}ip={HOST}\nnode{id}port={PEER_PORT + id}\nnode{id}resp={REDIS_PORT + id}\n" for id in range(nodes))
+        ports = {id: Address(PEER_PORT + id, REDIS_PORT + id, ip=HOST) for id in range(nodes)}
         # A busy machine must not cause an election, which clients would notice.
-        conf.write_text("".join(lines) + f"election_ms=1000\nstrict_ports=on\ncluster_port_offset={CLUSTER_PORT - REDIS_PORT}\n")
-        start = [program, "cluster", "-f", str(conf), "--data", directory, *(["--shards", str(shards)] if shards > 1 else [])]
-        with log.open("w") as file:
-            cluster = subprocess.Popen(start, stdin=subprocess.DEVNULL, stdout=file, stderr=file)
-        applications, is_well = None, False
-        try:
-            wait("nodes", lambda: "Ctrl-C stops all nodes" in log.read_text())
-            addresses = {"REDIS_URL": f"redis://{HOST}:{REDIS_PORT}", "CLUSTER_NODE": f"{HOST}:{CLUSTER_PORT}"}
-            addresses["NODES"] = ",".join(f"{HOST}:{REDIS_PORT + id}" for id in range(nodes))
-            applications = started = Applications(commands, {**os.environ, **addresses, "NO_ERRORS": "1"})
-            wait("applications", lambda: len(started.started) == len(commands))
-            applications.go_on()
-            work(program, applications)
-            is_well = applications.end()
-        finally:
-            if applications:
+        settings = {"election_ms": 1000, "strict_ports": "on", "cluster_port_offset": CLUSTER_PORT - REDIS_PORT}
+        cluster = Nodes(Path(program), Path(directory), ports, settings)
+        addresses = {"REDIS_URL": f"redis://{HOST}:{REDIS_PORT}", "CLUSTER_NODE": f"{HOST}:{CLUSTER_PORT}"}
+        addresses["NODES"] = ",".join(f"{HOST}:{address.resp}" for address in ports.values())
+        has_passed = False
+        with cluster.supervised(*(["--shards", shards] if shards > 1 else [])):
+            applications = Applications(commands, {**os.environ, **addresses, "NO_ERRORS": "1"})
+            try:
+                applications.wait_until_started()
+                applications.go_on()
+                work(program, applications)
+                has_passed = applications.end()
+            finally:
                 applications.kill()
-            if not is_well:
-                print("--- end of the log of the nodes", *log.read_text().splitlines()[-40:], sep="\n")
-            cluster.terminate()
-            cluster.wait()
-        return is_well
+                if not has_passed:
+                    print("--- end of the log of the nodes", tail(cluster.log(0), 40), sep="\n")
+        return has_passed
 
 
 if __name__ == "__main__":

@@ -28,7 +28,7 @@ sys.path += [str(ROOT / "tests/migration"), str(ROOT / "bench")]
 from data import Writes, contents
 from harness import programs
 from seaweed import KEY, SECRET, Seaweed
-from servers import HOST, TIMEOUT, Client, Machine, Moon, Refused, kill, passes, wait
+from servers import HOST, TIMEOUT, Client, Machine, Moon, Refused, passes, wait
 
 SEED = int(os.environ.get("SEED", "1"))
 TAGS = [f"{{{letter}}}" for letter in "abcdef"]
@@ -83,7 +83,7 @@ def await_archived(moon: Moon, url: str, moment: str, shards: int = 1) -> Any:
 
 def status_of(moon: Moon) -> str:
     """Returns both outputs of `kvctl status`."""
-    command = [moon.machine.kvserver, "ctl", "-f", str(moon.conf), "status"]
+    command = moon.ctl_command("status")
     return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT, check=False).stdout
 
 
@@ -94,9 +94,8 @@ def archive_age(moon: Moon) -> float:
 
 
 def destroy(moon: Moon) -> None:
-    for node in moon.nodes:
-        kill(node)
-    shutil.rmtree(moon.machine.directory / str(moon.flags[-1]))
+    moon.kill()
+    shutil.rmtree(moon.data)
 
 
 def assert_no_secret(*texts: str) -> None:
@@ -134,8 +133,8 @@ def disaster(machine: Machine, s3: Seaweed) -> None:
         moments.append(note(moon))
         wait("the status shows the age of the archive", lambda: archive_age(moon) > 6)
         # Nor does a graceful shutdown wait for it. An upload fails only after 100 s.
-        second.nodes[0].terminate()
-        assert second.nodes[0].wait(TIMEOUT / 2) == 0
+        second.processes[0].terminate()
+        assert second.processes[0].wait(TIMEOUT / 2) == 0
         second.restart(0)
     write(moon.client(), writes)
     before_flush = note(moon)

@@ -26,7 +26,7 @@ from urllib.parse import parse_qsl, unquote
 sys.path.append(str(Path(__file__).resolve().parents[1] / "migration"))
 
 from run import await_archived, now
-from servers import HOST, Machine, Moon, kill, passes
+from servers import HOST, Machine, Moon, passes
 
 LATENCY = 0.02
 DAY = 43_200
@@ -109,7 +109,7 @@ def begin(machine: Machine, shards: int) -> dict[str, bytes]:
     await_archived(first, str(root), now(), shards)
     cluster = await_archived(first, str(root), now(), shards)["cluster"]
     for moon in (first, *others):
-        kill(moon.nodes[0])
+        moon.kill()
     return {str(path.relative_to(root)): path.read_bytes() for path in root.glob(f"{cluster}/*/*/*/*")}
 
 

@@ -4,10 +4,11 @@ import socket
 import ssl
 from pathlib import Path
 
+from harness.launcher import free_port
 from harness.network import Site
 from harness.programs import installed, output
 from harness.script import Session
-from harness.servers import Kvserver, Node, Server, free_port
+from harness.servers import Kvserver, Node, Server
 
 # The port of each mode, relative to the Redis port.
 OFFSETS = {"standalone": 0, "sentinel": 100, "cluster": 300}
@@ -61,19 +62,12 @@ class TlsSite(Site):
 
 
 class Shard(Kvserver):
-    def ctl(self, *words: object) -> None:
-        output(self.program, "ctl", "-f", self.directory / "kv.conf", "--timeout-ms", 60_000, *words, timeout=120)
-
     def transfer(self, node: int) -> None:
         self.ctl("transfer", node)
         self.wait_until_ready()
 
     def wait_until_ready(self) -> None:
         self.wait_for("become ready", lambda: self.is_ready() and all(node.page("/readyz").strip() == "ok" for node in self.nodes))
-
-    def peer_address(self) -> str:
-        conf = dict(line.split("=", 1) for line in (self.directory / "kv.conf").read_text().splitlines())
-        return f"{conf['node0ip']}:{conf['node0port']}"
 
 
 class Balancer(Server):
@@ -108,7 +102,7 @@ class Store:
         if shards > 1:
             self.first.ctl("shard", "enable")
             for shard in self.shards[1:]:
-                self.first.ctl("shard", "add", shard.peer_address())
+                self.first.ctl("shard", "add", shard.peer_ports())
             self.first.ctl("shard", "rebalance")
         self.balancer = session.enter_context(Balancer(session, self.first.nodes, self.tls))
 

@@ -37,7 +37,7 @@ def take_inodes(folder: Path) -> None:
 def check(program: Path, folder: Path, kind: str, options: list[str], fill: Callable[[Path], None]) -> None:
     image, place = folder / "image", folder / "mount"
     make_image(image, kind, 320 << 20, *options)
-    node = Node(program, folder, place / "data")
+    node = Node.single(program, folder, place / "data")
     with mounted(image, place):
         with node:
             assert node.call("MSET", "a", "1", "b", "2", "c", "3") == b"+OK"

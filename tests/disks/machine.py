@@ -12,13 +12,21 @@ import os
 import socket
 import struct
 import subprocess
+import sys
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
+
+from harness import launcher
+from harness.launcher import LOOPBACK, Address, Nodes
+from harness.resp import encode
+
 PATIENCE_SECONDS = 60
+# A single node with these settings elects itself soon after its start.
+QUICK_ELECTION = {"election_ms": 50, "heartbeat_ms": 10}
 
 MKFS = {
     "ext4": ["-q", "-F", "-b", "4096", "-E", "lazy_itable_init=0,lazy_journal_init=0"],
@@ -36,11 +44,7 @@ def run(*words: str | Path) -> None:
 
 
 def wait(what: str, is_done: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not is_done():
-        if time.monotonic() > deadline:
-            raise TimeoutError(what)
-        time.sleep(0.05)
+    launcher.wait(what, is_done, PATIENCE_SECONDS)
 
 
 def make_image(image: Path, kind: str, size: int, *options: str) -> None:
@@ -119,14 +123,16 @@ class Recorder:
 
 
 class Node:
-    """The only node of a cluster, which runs inside a `with` statement and is killed at its end."""
+    """A node whose data directory is on a file system of its own. It runs inside a `with` statement, and is killed at its end."""
 
-    def __init__(self, program: Path, folder: Path, data: Path) -> None:
-        self.program, self.number, self.conf, self.log = program, 0, folder / "kv.conf", folder / "log"
-        with socket.create_server(("127.0.0.1", 0)) as peer, socket.create_server(("127.0.0.1", 0)) as resp:
-            self.port = resp.getsockname()[1]
-            ports = f"node0ip=127.0.0.1\nnode0port={peer.getsockname()[1]}\nnode0resp={self.port}\n"
-        self.conf.write_text(f"{ports}data={data}\nelection_ms=50\nheartbeat_ms=10\nrequest_timeout_ms=60000\nsnapshot_log_bytes=8MiB\n")
+    def __init__(self, program: Path, folder: Path, data: Path, number: int, addresses: Mapping[int, Address], settings: Mapping[str, object]) -> None:
+        self.launcher = Nodes(program, folder, addresses, {"request_timeout_ms": 60_000, **settings}, data)
+        self.number, self.port, self.log = number, addresses[number].resp, self.launcher.log(number)
+
+    @staticmethod
+    def single(program: Path, folder: Path, data: Path) -> Node:
+        """Returns the only node of a cluster."""
+        return Node(program, folder, data, 0, {0: Address.free()}, {**QUICK_ELECTION, "snapshot_log_bytes": "8MiB"})
 
     def __enter__(self) -> None:
         self.log.write_text("")
@@ -134,23 +140,24 @@ class Node:
         try:
             wait("the node serves", self.serves)
         except BaseException:
-            self.__exit__()
+            self.kill()
             raise
 
     def __exit__(self, *_: object) -> None:
         self.kill()
 
+    @property
+    def process(self) -> launcher.Process:
+        return self.launcher.processes[self.number]
+
     def start(self) -> None:
-        with self.log.open("a") as log:
-            self.process = subprocess.Popen([self.program, "--id", str(self.number), "-f", self.conf], stdout=log, stderr=log)
+        self.launcher.start(self.number)
 
     def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
+        self.launcher.kill()
 
     def serves(self) -> bool:
-        if self.process.poll() is not None:
-            raise AssertionError(f"the node has ended:\n{self.log.read_text()}")
+        self.launcher.check_running()
         try:
             return self.call("EXISTS", "any") == b":0"
         except OSError:
@@ -158,8 +165,7 @@ class Node:
 
     def call(self, *words: str | bytes) -> bytes:
         """Returns the string that a command is answered with, or else the first line of its reply."""
-        parts = [word.encode() if isinstance(word, str) else word for word in words]
-        with socket.create_connection(("127.0.0.1", self.port), PATIENCE_SECONDS) as connection, connection.makefile("rb") as replies:
-            connection.sendall(b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(part), part) for part in parts))
+        with socket.create_connection((LOOPBACK, self.port), PATIENCE_SECONDS) as connection, connection.makefile("rb") as replies:
+            connection.sendall(encode(words))
             line = replies.readline().rstrip()
             return replies.read(int(line[1:])) if line.startswith(b"$") and line != b"$-1" else line

@@ -71,14 +71,14 @@ def check(node: Node, writes: list[Acknowledged], cut: int) -> None:
 
 def main(arguments: argparse.Namespace, folder: Path) -> None:
     image, base, copy, place = (folder / name for name in ("image", "base", "copy", "mount"))
-    chance, node = random.Random(arguments.seed), Node(arguments.kvserver, folder, place / "data")
+    chance, node = random.Random(arguments.seed), Node.single(arguments.kvserver, folder, place / "data")
     make_image(image, arguments.file_system, 1 << 30)
     run("cp", "--sparse=always", image, base)
     disk = Recorder(image, folder / "device")
     try:
         with mounted(disk.device, place, arguments.options), node:
             writes = load(node, disk, arguments.mib << 20, chance)
-            run(arguments.kvserver, "ctl", "-f", node.conf, "backup", place / "backup")
+            node.launcher.ctl("backup", place / "backup")
             backed_up = disk.flushes()
     finally:
         disk.close()

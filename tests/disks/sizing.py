@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from machine import PATIENCE_SECONDS, Node, make_image, mounted, wait
+from machine import PATIENCE_SECONDS, QUICK_ELECTION, Address, Node, make_image, mounted, wait
 
 MIB = 1 << 20
 SNAPSHOT_LOG_BYTES = MIB
@@ -30,7 +30,7 @@ class Data:
     commands: int
     keys_per_command: int
     value: bytes
-    # S of the manual, a little less than a node counts.
+    # The size S in the manual's formulas. It is a little less than the memory that a node counts.
     memory_bytes: int
 
     def command(self, number: int) -> bytes:
@@ -46,12 +46,11 @@ SMALL_KEYS = Data("small keys", 100, 2000, b"v" * 100, 32 * MIB)
 class Member(Node):
     """A node of a cluster, with its own file system at `place`."""
 
-    def __init__(self, program: Path, folder: Path, number: int, ports: list[tuple[int, int]]) -> None:
-        self.program, self.number, self.port = program, number, ports[number][1]
-        self.conf, self.log, self.place = folder / f"{number}.conf", folder / f"{number}.log", folder / f"mount-{number}"
-        nodes = "".join(f"node{id}ip=127.0.0.1\nnode{id}port={peer}\nnode{id}resp={resp}\n" for id, (peer, resp) in enumerate(ports))
-        timing = "election_ms=50\nheartbeat_ms=10\n" if len(ports) == 1 else "election_ms=1000\n"
-        self.conf.write_text(f"{nodes}data={self.place}/data\n{timing}request_timeout_ms=60000\nsnapshot_log_bytes={SNAPSHOT_LOG_BYTES}\n")
+    def __init__(self, program: Path, folder: Path, number: int, addresses: dict[int, Address]) -> None:
+        folder.mkdir()
+        self.place = folder / "mount"
+        timing = QUICK_ELECTION if len(addresses) == 1 else {"election_ms": 1000}
+        super().__init__(program, folder, self.place / "data", number, addresses, timing | {"snapshot_log_bytes": SNAPSHOT_LOG_BYTES})
 
     def info(self, name: str) -> str:
         return dict(re.findall(r"(\w+):(\S+)", self.call("INFO").decode()))[name]
@@ -74,18 +73,12 @@ class Member(Node):
                 assert reply == b"+OK\r\n", f"write {number}: {reply!r}\n{self.log.read_text()}"
 
 
-def free_ports(count: int) -> list[tuple[int, int]]:
-    with contextlib.ExitStack() as stack:
-        ports = [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(2 * count)]
-    return list(zip(ports[::2], ports[1::2]))
-
-
 @contextlib.contextmanager
 def cluster(program: Path, kind: str, count: int, factor: float, data: Data) -> Iterator[list[Member]]:
     """Starts nodes that have `data`, on disks of `factor` S + 4 snapshot_log_bytes + 64 MiB."""
     with tempfile.TemporaryDirectory() as name, contextlib.ExitStack() as stack:
-        ports = free_ports(count)
-        nodes = [Member(program, Path(name), number, ports) for number in range(count)]
+        addresses = {number: Address.free() for number in range(count)}
+        nodes = [Member(program, Path(name, str(number)), number, addresses) for number in addresses]
         disk_bytes = int(factor * data.memory_bytes) + 4 * SNAPSHOT_LOG_BYTES + 64 * MIB
         for node in nodes:
             image = Path(name) / f"image-{node.number}"
@@ -113,7 +106,7 @@ def overwrite(program: Path, kind: str, factor: float, data: Data) -> None:
 
 
 def fail_over(program: Path, kind: str) -> None:
-    """The leader ends. It returns while the next one is written to, and needs a snapshot then."""
+    """The leader is killed. It restarts while the next leader takes writes, and then needs a snapshot."""
     with cluster(program, kind, 3, 2.5, LARGE_VALUES) as nodes:
         (leader,) = (node for node in nodes if node.info("raft_role") == "leader")
         leader.write(LARGE_VALUES, 0.5)

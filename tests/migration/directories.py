@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from data import DATABASES, Load, Writes, value
-from servers import HOST, PORTS, TIMEOUT, Client, Machine, Moon, Refused, kill, passes, stop, wait
+from servers import HOST, PORTS, TIMEOUT, Client, Machine, Moon, Refused, kill, passes, programs, stop, wait
 
 SEED = int(os.environ.get("SEED", "1"))
 LIBRARY = "#!lua name=%s\nredis.register_function('%s', function() return 7 end)"
@@ -323,9 +323,6 @@ def confined(machine: Machine, program: str) -> None:
 
 def main(kvserver: str, *words: str) -> bool:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
-    from harness import programs
-
     servers = {"redis-6.2": programs.redis6(), "redis-7.0": "/usr/bin/redis-server", "redis-8.8": programs.redis8()}
     servers["valkey-9.1"] = programs.valkey("valkey-server")
     forms: dict[str, Callable[[Machine, str], None]] = {"preamble": killed, "commands": lambda machine, program: killed(machine, program, False)}

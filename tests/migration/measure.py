@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 
 from jobs import Queue
-from servers import HOST, Machine, Moon, Redis, kill, wait
+from servers import HOST, Machine, Moon, Redis, kill, programs, wait
 
 WRITES = 1_000_000
 
@@ -47,9 +47,6 @@ def measure(machine: Machine, program: Path) -> tuple[float, float, float]:
 
 
 def main(kvserver: str) -> None:
-    sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
-    from harness import programs
-
     runs = []
     for _ in range(5):
         with tempfile.TemporaryDirectory(prefix="migration-") as directory, Machine(os.path.abspath(kvserver), directory) as machine:

@@ -21,11 +21,10 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 from data import Load
-from servers import HOST, PORTS, Client, Machine, Moon, Redis, kill, passes, stop, wait
+from servers import HOST, PORTS, Client, Machine, Moon, Redis, kill, passes, programs, stop, wait
 
 LIBRARY = "#!lua name=%s\nredis.register_function('%s', function() return 7 end)"
 
@@ -38,7 +37,7 @@ USERS = 2000
 
 def kvctl(moon: Moon, *words: object) -> tuple[int, str]:
     """Returns the exit status and all output."""
-    command = [str(word) for word in (moon.machine.kvserver, "ctl", "-f", moon.conf, "--timeout-ms", 60_000, *words)]
+    command = moon.ctl_command("--timeout-ms", 60_000, *words)
     done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=600, check=False)
     return done.returncode, done.stdout
 
@@ -379,7 +378,7 @@ def shared_directory(machine: Machine, program: str) -> None:
     with Load(lambda: mover("LMOVE", f"queue:{next(steps) % 100}", f"queue:{next(steps) * 7 % 100}", "LEFT", "RIGHT")):
         expect(moon, 0, "", "backup", redis.directory / "moon.backup")
         expect(moon, 0, "", "export", redis.directory / "moon.rdb")
-    kill(moon.nodes[0])
+    moon.kill()
     restored, loaded = Moon(machine), Redis(machine, program, "--dir", redis.directory, "--dbfilename", "moon.rdb")
     expect(restored, 0, "", "restore", redis.directory / "moon.backup")
     for client in (restored.client(), loaded.client()):
@@ -490,7 +489,7 @@ def shared_way_back(machine: Machine, program: str) -> None:
             expect(moon, 0, "", *words, redis.url)
     keys, saved = held(source), dump.read_bytes()
     assert len(keys) == 2001 and held(client) == keys
-    stop(moon.nodes[0])
+    stop(moon.processes[0])
     stop(redis.process)
     assert dump.read_bytes() == saved
     redis.start()
@@ -535,7 +534,7 @@ def tenfold(machine: Machine, program: str) -> None:
     expect(moon, 0, "", "backup", backup)
     expect(moon, 0, "", "export", machine.directory / "all.rdb")
     has_all(Redis(machine, program, "--dir", machine.directory, "--dbfilename", "all.rdb").client())
-    kill(moon.nodes[0])
+    moon.kill()
 
     moon = Moon(machine, shards=2, settings="max_frame_bytes=4MiB\nmax_command_bytes=2MiB\nmax_value_bytes=2MiB\n")
     client = moon.client()
@@ -560,9 +559,6 @@ QUICK = [(nearly_full, "redis-8.8"), (changes, "valkey-9.1"), (only_copy, "redis
 
 def main(kvserver: str, *words: str) -> bool:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
-    from harness import programs
-
     servers = {"redis-8.8": programs.redis8(), "valkey-9.1": programs.valkey("valkey-server")}
     tests = [nearly_full, changes, expiry, counted_visitors, clusters, only_copy, skipped_keys, other_files, shared_directory]
     tests += [way_there_and_back, full_target, full_source, shared_way_back, tenfold]

@@ -20,7 +20,7 @@ from directories import confined, killed
 from every_write import every_write, lacks, released
 from jobs import Queue
 from rules import QUICK
-from servers import HOST, PORTS, TIMEOUT, Machine, Moon, Redis, Sentinel, kill, passes, wait
+from servers import HOST, PORTS, TIMEOUT, Machine, Moon, Redis, Sentinel, kill, passes, programs, wait
 
 SEED = int(os.environ.get("SEED", "1"))
 LIBRARY = "#!lua name=%s\nredis.register_function('%s', function() return 7 end)"
@@ -396,9 +396,6 @@ def cluster(machine: Machine, program: str) -> None:
 
 def main(kvserver: str, *words: str) -> bool:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
-    from harness import programs
-
     servers = {"redis-7.0": "/usr/bin/redis-server", "redis-8.8": programs.redis8(), "valkey-9.1": programs.valkey("valkey-server")}
     cases = [(test, server) for test in (there_and_back, replica) for server in servers]
     cases += [(stops, "redis-8.8"), (logins, "redis-7.0"), (sentinel, "redis-8.8"), (cluster, "valkey-9.1")]

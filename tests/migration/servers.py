@@ -2,10 +2,10 @@
 
 import contextlib
 import itertools
-import os
 import socket
 import ssl
 import subprocess
+import sys
 import tempfile
 import time
 import traceback
@@ -13,11 +13,17 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-# Seconds for anything that must happen.
+sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
+
+from harness import launcher, programs
+from harness.launcher import Address, Nodes, Process, kill, settings_of, stop
+
+__all__ = ["HOST", "PORTS", "TIMEOUT", "Client", "Machine", "Moon", "Redis", "Refused", "Sentinel", "kill", "passes", "programs", "stop", "wait"]
+
+# The longest wait for any state, in seconds.
 TIMEOUT = 60
 
-# A loopback address of this run alone, so the ports can be counted up.
-HOST = f"127.78.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
+HOST = launcher.OWN_LOOPBACK
 PORTS = itertools.count(11_000, 40)
 
 
@@ -67,16 +73,8 @@ class Client:
 
 
 def wait(what: str, look: Callable[[], Any], seconds: int = TIMEOUT) -> Any:
-    """Returns the first true result. Until then a server may be down, or refuse."""
-    end, last = time.monotonic() + seconds, None
-    while time.monotonic() < end:
-        try:
-            if found := look():
-                return found
-        except (OSError, Refused, AssertionError) as error:
-            last = error
-        time.sleep(0.02)
-    raise TimeoutError(f"{what}: not within {seconds} s; {last!r}")
+    """Returns the first true result of `look`. Until then, a server may be down or refuse commands."""
+    return launcher.wait(what, look, seconds, retried=(OSError, Refused, AssertionError, launcher.Timeout))
 
 
 class Machine(contextlib.ExitStack):
@@ -86,20 +84,13 @@ class Machine(contextlib.ExitStack):
         super().__init__()
         self.kvserver, self.directory = kvserver, Path(directory)
 
-    def start(self, name: str, *command: object) -> "subprocess.Popen[bytes]":
-        with (self.directory / f"{name}.log").open("ab") as log:
-            words = [str(word) for word in command]
-            process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory)
+    def start(self, name: str, *command: object) -> Process:
+        process = launcher.spawn(command, self.directory / f"{name}.log", cwd=self.directory)
         self.callback(kill, process)
         return process
 
     def log(self, name: str) -> str:
         return (self.directory / f"{name}.log").read_text(errors="replace")
-
-
-def kill(process: "subprocess.Popen[bytes]") -> None:
-    process.kill()
-    process.wait()
 
 
 class Redis:
@@ -126,7 +117,7 @@ class Redis:
 
 
 class Sentinel:
-    """It watches a master under the name `main`."""
+    """A Sentinel of Redis that watches a master under the name `main`."""
 
     def __init__(self, machine: Machine, program: str, master: Redis, *lines: str, password: str = "") -> None:
         self.port, self.password = next(PORTS), password
@@ -145,29 +136,30 @@ class Sentinel:
         return dict(zip(fields[::2], fields[1::2], strict=True))
 
 
-class Moon:
-    """Nodes of one cluster, or with `shards` one node for each of these."""
+class Moon(Nodes):
+    """The nodes of one cluster. With `shards`, each shard has one node."""
 
     def __init__(self, machine: Machine, nodes: int = 1, shards: int = 0, password: str = "", settings: str = "") -> None:
         self.machine, self.password, first = machine, password, next(PORTS)
         self.ports = [first + 10 + id for id in range(nodes)]
-        self.conf = machine.directory / f"{first}.conf"
-        lines = [f"node{id}ip={HOST}\nnode{id}port={first + id}\nnode{id}resp={port}\n" for id, port in enumerate(self.ports)]
-        lines += [f"password={password}\n" if password else "", "strict_ports=on\ncluster_port_offset=10\n", "protected_mode=off\n"]
-        self.conf.write_text("".join(lines) + settings)
-        self.flags = ["-f", self.conf, "--data", f"data-{first}"]
+        addresses = {id: Address(first + id, port, ip=HOST) for id, port in enumerate(self.ports)}
+        lines = [f"password={password}" if password else "", "strict_ports=on", "cluster_port_offset=10", "protected_mode=off", settings]
+        folder = machine.directory / str(first)
+        folder.mkdir()
+        super().__init__(Path(machine.kvserver), folder, addresses, settings_of(*lines))
+        machine.enter_context(self)
         if shards:
-            machine.callback(stop, machine.start("shards", machine.kvserver, "cluster", "--shards", shards, *self.flags))
-            wait("the shards start", lambda: "Ctrl-C" in machine.log("shards"))
+            machine.enter_context(self.supervised("--shards", shards, cwd=machine.directory))
         else:
-            self.nodes = [self.start(id) for id in range(nodes)]
+            self.start(cwd=machine.directory)
         for id in range(nodes):
             # A refused command would count against the verdict.
             wait("a leader", lambda: self.client(id).info("raft_leader_id").isdigit())  # noqa: B023
             wait("Moon starts", lambda: self.client(id)("DBSIZE") == 0)  # noqa: B023
 
-    def start(self, id: int) -> "subprocess.Popen[bytes]":
-        return self.machine.start(f"node-{self.ports[id]}", self.machine.kvserver, "--id", id, *self.flags)
+    def log(self, id: int) -> Path:
+        """Returns the log of a node. It is beside the other logs of the machine, which a failed test prints."""
+        return self.machine.directory / f"node-{self.ports[id]}.log"
 
     def client(self, id: int = 0) -> Client:
         return Client(self.ports[id], self.password)
@@ -176,28 +168,23 @@ class Moon:
         return int(wait("a leader", lambda: self.client().info("raft_leader_id").replace("none", "")))
 
     def restart(self, id: int) -> None:
-        kill(self.nodes[id])
-        self.nodes[id] = self.start(id)
+        if id in self.processes:
+            self.kill(id)
+        self.start(id, cwd=self.machine.directory)
         wait("the node serves again", lambda: self.client(id)("EXISTS", "any") == 0)
 
     def kvctl(self, *words: object, fails: bool = False) -> str:
-        command = [self.machine.kvserver, "ctl", "-f", self.conf, *words]
-        done = subprocess.run([str(word) for word in command], capture_output=True, text=True, timeout=TIMEOUT, check=False)
+        done = subprocess.run(self.ctl_command(*words), capture_output=True, text=True, timeout=TIMEOUT, check=False)
         assert bool(done.returncode) == fails, f"kvctl {words}: {done.returncode}\n{done.stdout}{done.stderr}"
         return done.stdout + done.stderr if fails else done.stdout
 
-    def follow(self, *words: object) -> "subprocess.Popen[bytes]":
-        """Returns kvctl when it has caught up."""
+    def follow(self, *words: object) -> Process:
+        """Starts `kvctl import --follow`, and returns its process when it has caught up."""
         name = f"follow-{next(PORTS)}"
-        process = self.machine.start(name, self.machine.kvserver, "ctl", "-f", self.conf, "import", "--follow", *words)
+        process = self.machine.start(name, *self.ctl_command("import", "--follow", *words))
         wait("kvctl catches up", lambda: "ready for --take-over" in self.machine.log(name) or process.poll() is not None)
         assert process.poll() is None, self.machine.log(name)
         return process
-
-
-def stop(process: "subprocess.Popen[bytes]") -> None:
-    process.terminate()
-    process.wait()
 
 
 def passes(name: str, test: Callable[[Machine, Any], None], kvserver: str, server: object) -> bool:

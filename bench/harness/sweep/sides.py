@@ -11,9 +11,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from harness import Failure, programs, usage
+from harness.launcher import free_port
 from harness.resp import ErrorReply, encode
 from harness.script import Session
-from harness.servers import PATIENCE, Kvserver, Redis, Server, free_port
+from harness.servers import PATIENCE, Kvserver, Redis, Server
 from harness.sweep.rows import PASSWORD, USER
 from harness.sweep.scripts import LIBRARY, SCRIPTS
 

@@ -1,16 +1,22 @@
-"""The upgrade from release 0.3.0."""
+"""The upgrade from the previous release."""
 
-from cluster import IMAGE, Moon, claim, install, kubectl, throughout, until
+from cluster import IMAGE, Moon, claim, get, install, kubectl, throughout, until
 from load import LONGEST_PAUSE_SECONDS
 from ports import serves_all_clients
 
-OLD_IMAGE = "kvserver:0.3.0"
+OLD_IMAGE = "kvserver:previous"
+
+
+def new_operator_leads() -> bool:
+    holder = get("lease", "-n", "moon-system", "moon-operator")["spec"].get("holderIdentity") or ""
+    pods = get("pods", "-n", "moon-system")["items"]
+    return any(pod["metadata"]["name"] in holder for pod in pods if not pod["spec"]["containers"][0]["image"].endswith(":previous"))
 
 
 def from_release() -> None:
     """The new operator takes over the clusters of the old one without a restart. Then their nodes get the new image."""
-    install(packaging="old/packaging")
-    assert "moon-operator:0.3.0" in kubectl("get", "deployments", "-n", "moon-system", "-o", "wide")
+    install("--set=image.tag=previous", packaging="old/packaging")
+    assert "moon-operator:previous" in kubectl("get", "deployments", "-n", "moon-system", "-o", "wide")
     plain, sharded = Moon("old"), Moon("old-shards")
     plain.create(image=OLD_IMAGE, voters=3, resources={"requests": {"cpu": "100m"}, "limits": {"memory": "1Gi"}})
     claim("old-backups")
@@ -24,8 +30,7 @@ def from_release() -> None:
     containers = plain.containers() | sharded.containers()
     with plain.checked_load() as load, sharded.checked_load():
         install()
-        # The operator of 0.3.0 does not write this field.
-        until("the new operator reports", lambda: all("observedGeneration" in it.status() for it in (plain, sharded)))
+        until("the new operator holds the Lease", new_operator_leads)
         throughout("no node restarts", 8, lambda: plain.containers() | sharded.containers() == containers)
         assert identities() == before
         for moon in (plain, sharded):
@@ -35,7 +40,7 @@ def from_release() -> None:
         until("all nodes are new", lambda: not containers & (plain.containers() | sharded.containers()))
         assert identities() == before
         assert {pod["spec"]["containers"][0]["image"] for pod in plain.items("pods") + sharded.items("pods")} == {IMAGE}
-        serves_all_clients(plain, is_strict=False)
+        serves_all_clients(plain, is_strict=True)
     for moon in (plain, sharded):
         kubectl("delete", "mooncluster", moon.name)
     assert load.longest_ever <= LONGEST_PAUSE_SECONDS, f"writes paused for {load.longest_ever:.2f} s"

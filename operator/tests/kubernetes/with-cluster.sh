@@ -4,8 +4,8 @@
 #   with-cluster.sh COMMAND [ARGUMENT ...]     the command has $KUBECONFIG, and reaches pods and services by their addresses
 #
 # The node has a kubelet, containerd, runc, kube-proxy, CoreDNS at 10.88.0.1, eighty volumes of a default storage class, and the images
-# kvserver:VERSION with $KVSERVER and moon-operator:VERSION with $OPERATOR. $OLD_KVSERVER and $OLD_OPERATOR give the images of
-# another version. There is no way out of its network.
+# kvserver:VERSION with $KVSERVER and moon-operator:VERSION with $OPERATOR. $OLD_KVSERVER and $OLD_OPERATOR give the images with
+# the tag `previous`. There is no way out of its network.
 #
 # Start it as root. All else runs in namespaces of its own, as user 200000 of the machine, which must be able to read the programs and
 # the working directory. So it can change neither control groups nor settings of the kernel. Limits and network policies are not enforced.
@@ -63,12 +63,10 @@ image() {
     tar -C "$root.parts" -c config.json layer.tar manifest.json | ctr -n k8s.io images import --snapshotter native - >/dev/null
 }
 
-# images KVSERVER OPERATOR
+# images KVSERVER OPERATOR TAG
 images() {
-    local version
-    version=$("$1" --version | cut -d' ' -f2)
-    image "kvserver:$version" 65532:65532 "$1"
-    image "moon-operator:$version" 65532:65532 "$2" "$1"
+    image "kvserver:$3" 65532:65532 "$1"
+    image "moon-operator:$3" 65532:65532 "$2" "$1"
 }
 
 hostname node0
@@ -137,8 +135,8 @@ await ctr version
 echo '#include <unistd.h>
 int main(void) { for (;;) pause(); }' | cc -x c -o "$dir/pause" -
 image pause:1 0 "$dir/pause"
-images "$KVSERVER" "$OPERATOR"
-[ -z "${OLD_OPERATOR:-}" ] || images "$OLD_KVSERVER" "$OLD_OPERATOR"
+images "$KVSERVER" "$OPERATOR" "$("$KVSERVER" --version | cut -d' ' -f2)"
+[ -z "${OLD_OPERATOR:-}" ] || images "$OLD_KVSERVER" "$OLD_OPERATOR" previous
 daemon kubelet --config "$dir/kubelet.yaml" --kubeconfig "$KUBECONFIG" --root-dir "$dir/kubelet" --cert-dir "$dir/pki" --node-ip 10.88.0.1
 daemon kube-proxy --config "$dir/proxy.yaml"
 daemon coredns -conf "$dir/Corefile"
