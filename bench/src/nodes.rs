@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use kvserver::command::NodeStatus;
+use kv_protocol::command::NodeStatus;
 use serde::Serialize;
 
 /// Time for one node to answer.

@@ -12,7 +12,8 @@ pub mod targets;
 #[cfg(feature = "store")]
 pub mod store;
 
-// The state machine that the tests of the listeners have as well.
 #[cfg(feature = "store")]
-#[path = "../../crates/kvserver/tests/server/support/memory.rs"]
-mod memory;
+pub mod mutator;
+
+#[cfg(feature = "store")]
+mod node;

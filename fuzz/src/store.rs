@@ -1,42 +1,48 @@
 //! The targets of kvserver: what Redis clients, HTTP clients and operators may write.
 //!
-//! The listeners are those of a node, over a state machine without a log.
+//! The targets `redis` and `web` talk to a whole node, see `node.rs`.
 
-use std::io::{Read, Write};
-use std::net::{Shutdown, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use fiber_runtime::Runtime;
-use fiber_runtime::net::TcpStream;
+use fiber_runtime::time;
+use kv_config::{Config, quote};
+use kv_drop_in::syntax;
+use kv_listeners::resp;
+use kv_listeners::resp::decode::{Batch, Decoder};
 use kv_protocol::command::Reply;
 use kv_protocol::source::{Link, Source, Step};
 use kv_store::keyspace::{Bounds, Pending, SubscriberCounts, WriteBatch};
 use kv_store::machine::KvMachine;
 use kv_store::replication::append_only::{CommandReader, Manifest};
 use kv_values::rdb;
-use kvserver::config::{Config, quote};
-use kvserver::redis_server::{self, syntax};
-use kvserver::resp::decode::{Batch, Decoder};
-use kvserver::{http, resp};
+use kvserver::redis_server;
 
-use super::memory::Memory;
+use super::node::{Client, HTTP_PORT, REDIS_PORT, exchange, with_new_node};
 
-/// Nothing here waits for anything but this machine.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// In an input of the target `redis`, this line passes the turn to the other of two clients.
+const NEXT_CLIENT: &[u8] = b"~~";
+
+/// The virtual time of a turn, in which commands block and keys expire.
+const TURN: Duration = Duration::from_millis(20);
 
 /// Lines with the names of a listing, a zero byte, and the object of the first name.
 pub fn archive(data: &[u8]) {
     let mut parts = data.splitn(2, |byte| *byte == 0);
     let listing = String::from_utf8_lossy(parts.next().unwrap_or_default());
-    kvserver::internal::read_archive(&listing, parts.next().unwrap_or_default());
+    kv_archive::fuzz::read_archive(&listing, parts.next().unwrap_or_default());
 }
 
-/// The first byte says how the rest is cut. The requests must not depend on it, and a server that
-/// gets them still answers another client.
+/// The first byte says how the rest is cut, and the requests must not depend on that. Two clients
+/// take turns to send them. The node then still answers a third one.
 pub fn redis(data: &[u8]) {
-    let Some((&cut, bytes)) = data.split_first() else { return };
+    redis_statistics(data);
+}
+
+/// Runs the target [`redis`], and returns the node's replies to `INFO commandstats` and `PING`.
+pub fn redis_statistics(data: &[u8]) -> String {
+    let Some((&cut, bytes)) = data.split_first() else { return String::new() };
     let whole = requests(bytes, bytes.len().max(1));
     assert_eq!(
         whole,
@@ -45,15 +51,21 @@ pub fn redis(data: &[u8]) {
     );
 
     let bytes = bytes.to_vec();
-    let reply = runtime().block_on(move || {
-        exchange(listeners().0, &bytes);
-        // The keys of one input are not those of the next.
-        exchange(listeners().0, b"FLUSHALL\r\nPING\r\n")
+    let reply = with_new_node(move || {
+        let mut clients = [Client::connect(REDIS_PORT), Client::connect(REDIS_PORT)];
+        let lines: Vec<&[u8]> = bytes.split_inclusive(|byte| *byte == b'\n').collect();
+        for (turn, lines) in lines.split(|line| line.trim_ascii() == NEXT_CLIENT).enumerate() {
+            clients[turn % 2].send(&lines.concat());
+            time::sleep(TURN);
+        }
+        clients.into_iter().for_each(|client| drop(client.finish()));
+        exchange(REDIS_PORT, b"INFO commandstats\r\nPING\r\n")
     });
     let reply = String::from_utf8_lossy(&reply).into_owned();
     // An input may have taken rights from the user.
     let is_answered = ["+PONG\r\n", "-NOAUTH", "-NOPERM"].iter().any(|expected| reply.contains(expected));
     assert!(is_answered, "a fresh connection got {reply:?}");
+    reply
 }
 
 /// The words of all requests, and whether what follows them is refused.
@@ -79,9 +91,9 @@ fn requests(bytes: &[u8], cut: usize) -> (Vec<Vec<Vec<u8>>>, bool) {
 /// The bytes of an HTTP client. The server then still answers another one.
 pub fn web(data: &[u8]) {
     let bytes = data.to_vec();
-    let reply = runtime().block_on(move || {
-        exchange(listeners().1, &bytes);
-        exchange(listeners().1, b"GET /livez HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n")
+    let reply = with_new_node(move || {
+        exchange(HTTP_PORT, &bytes);
+        exchange(HTTP_PORT, b"GET /livez HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n")
     });
     assert!(reply.starts_with(b"HTTP/1.1 200 "), "{}", String::from_utf8_lossy(&reply));
 }
@@ -193,50 +205,4 @@ pub fn master(data: &[u8]) {
             outcome => break assert_eq!(outcome, (None, false), "after offset {applied}"),
         }
     }
-}
-
-/// Sends all bytes and no more, and returns the reply.
-fn exchange(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
-    let mut stream = TcpStream::connect(address).expect("the server listens");
-    let deadline = Some(fiber_runtime::time::now() + TIMEOUT);
-    stream.set_read_deadline(deadline);
-    stream.set_write_deadline(deadline);
-    // The server may close the connection before it has read everything.
-    if stream.write_all(bytes).is_ok() {
-        let _ = stream.shutdown(Shutdown::Write);
-    }
-    let mut reply = Vec::new();
-    match stream.read_to_end(&mut reply) {
-        Err(error) if error.kind() == std::io::ErrorKind::TimedOut => {
-            panic!("the connection is still open {TIMEOUT:?} after its end")
-        }
-        // A reset is an end as well.
-        Ok(_) | Err(_) => reply,
-    }
-}
-
-/// One worker: the clients and the servers take turns, so that a run depends on its input as much
-/// as it can.
-fn runtime() -> &'static Runtime {
-    static RUNTIME: OnceLock<Runtime> = OnceLock::new();
-    // SAFETY: no fiber waits while it uses a thread-local.
-    RUNTIME.get_or_init(|| unsafe { Runtime::builder().workers(1).start() }.expect("the runtime starts"))
-}
-
-/// Where the servers for Redis and for HTTP clients listen.
-fn listeners() -> (SocketAddr, SocketAddr) {
-    static ADDRESSES: OnceLock<(SocketAddr, SocketAddr)> = OnceLock::new();
-    *ADDRESSES.get_or_init(|| {
-        let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let backend = Arc::new(Memory::default());
-        let metrics = backend.registry.clone();
-        let redis = resp::Server::bind(any, resp::Config::default(), backend.clone(), &metrics);
-        let web = http::Server::bind(any, http::Config::default(), backend, &metrics);
-        let (redis, web) = (redis.expect("a port is free"), web.expect("a port is free"));
-        let address = "a listener has an address";
-        let addresses = (redis.local_addr().expect(address), web.local_addr().expect(address));
-        fiber_runtime::spawn(move || redis.serve()).detach();
-        fiber_runtime::spawn(move || web.serve()).detach();
-        addresses
-    })
 }

@@ -12,10 +12,10 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 use fiber_rpc::frame::{self, FrameLimits, HeaderRef, Kind};
 use fiber_runtime::sync::channel;
 use fiber_runtime::{Runtime, spawn, yield_now};
-use kvserver::command::{Command, Write};
-use kvserver::resp::decode::{Batch, Decoder, Limits};
-use kvserver::resp::encode::Output;
-use kvserver::store::KvMachine;
+use kv_listeners::resp::decode::{Batch, Decoder, Limits};
+use kv_listeners::resp::encode::Output;
+use kv_protocol::command::{Command, Write};
+use kv_store::machine::KvMachine;
 use raft_core::core::{Entry, EntryId, EntryKind, NodeId};
 use raft_core::replica::StateMachine;
 use raft_core::sim::SimDisk;

@@ -162,7 +162,7 @@ impl Clerk {
     }
 
     /// As [`Clerk::new`]; with `tls`, connections are encrypted.
-    /// [`ClientTls::builder`] makes it, and so does `kvserver::config::Config::client_tls`.
+    /// [`ClientTls::builder`] makes it.
     ///
     /// # Errors
     /// None at present.

@@ -54,13 +54,11 @@ pub enum Scope {
 macro_rules! settings {
     ($(
         $field:ident : $type:ty = $default:literal, $unit:literal, $parse:expr, $why:literal $(, equal in $scope:ident)?;
-        $( + $later:ident : $later_type:ty = $later_default:literal, $later_unit:literal, $later_parse:expr, $later_why:literal $(, equal in $later_scope:ident)?; )*
     )*) => {
         /// Everything in a configuration but the nodes' addresses. Fields are named as their keys.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub struct Settings {
             $( #[doc = $why] pub $field: $type, )*
-            $($( #[doc = $later_why] pub $later: $later_type, )*)*
             /// How others reach the nodes that have names, or listen elsewhere than at the address
             /// that others use.
             pub advertised: BTreeMap<u64, Advertised>,
@@ -73,14 +71,12 @@ macro_rules! settings {
         /// All keys but those of nodes, in the order of the reference.
         pub const KEYS: &[Key] = &[$(
             Key { name: stringify!($field), default: $default, unit: $unit, why: $why, equal_in: [$(Some(Scope::$scope),)? None][0] },
-            $( Key { name: stringify!($later), default: $later_default, unit: $later_unit, why: $later_why, equal_in: [$(Some(Scope::$later_scope),)? None][0] }, )*
         )*];
 
         impl Default for Settings {
             fn default() -> Settings {
                 Settings {
                     $( $field: $parse($default).expect("the default of a key fits it"), )*
-                    $($( $later: $later_parse($later_default).expect("the default of a key fits it"), )*)*
                     advertised: BTreeMap::new(),
                     zones: BTreeMap::new(),
                     witnesses: BTreeSet::new(),
@@ -96,14 +92,13 @@ macro_rules! settings {
 
             /// The values of [`KEYS`], as [`Settings::lines`] has them.
             pub(crate) fn shown_values(&self) -> Vec<String> {
-                vec![$( self.$field.shown($unit), $( self.$later.shown($later_unit), )* )*]
+                vec![$( self.$field.shown($unit), )*]
             }
 
             /// Sets one key; nothing if there is no such key.
             pub(crate) fn set(&mut self, key: &str, value: &str) -> Option<Result<(), String>> {
                 let result = match key {
                     $( stringify!($field) => $parse(value).map(|value| self.$field = value), )*
-                    $($( stringify!($later) => $later_parse(value).map(|value| self.$later = value), )*)*
                     _ => return None,
                 };
                 Some(result)
@@ -112,11 +107,9 @@ macro_rules! settings {
     };
 }
 
-/// Gives the table of keys to a macro. Every new key needs a `+` before its row: the released
-/// `Settings` cannot get more fields. A row that ends with `equal in Shard` or `equal in Store`
-/// sets [`Key::equal_in`].
-#[macro_export]
-macro_rules! with_keys { ($make:ident) => { $make! {
+// The table of keys. A row that ends with `equal in Shard` or `equal in Store` sets
+// `Key::equal_in`.
+settings! {
     data: PathBuf = "data", "directory", path,
         "Where nodes keep their logs and snapshots, each in its own data directory node-ID, which is created if it is missing. Relative to the working directory. The flag --data sets it as well.";
     cluster: String = "moon", "text", text,
@@ -143,45 +136,45 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "Redis clients must give this password, with AUTH or in their URL. It belongs to the user default. Equal on all nodes. Other users of the machine may see the environment and the flags of a program, so password_file is the better place.", equal in Store;
     password_file: Option<PathBuf> = "", "file", file,
         "A file whose first line is the password, as it stands: quotes, # and $ belong to it. It is read when the node starts, and when SIGHUP reloads its settings.";
-    + cluster_secret: ClusterSecret = "", "text, or up to four separated by commas", ClusterSecret::read,
+    cluster_secret: ClusterSecret = "", "text, or up to four separated by commas", ClusterSecret::read,
         "Requires authentication on the peer port. Nodes prove the secret to each other without sending it, kvctl with this file is an administrator, and other clients log in as users. Equal on all nodes, and at least 16 random characters. To turn it on node by node, restart each with NEW,none and then with NEW. To rotate it, restart each with OLD,NEW and then with NEW.", equal in Store;
-    + cluster_secret_file: Option<PathBuf> = "", "file", file,
+    cluster_secret_file: Option<PathBuf> = "", "file", file,
         "A file with the cluster secret; one a line if there are several. It is read when the node starts.";
     protected_mode: bool = "off", "on or off", switch,
         "Whether a node without a password refuses Redis clients of other machines. The files that kvserver writes set it to on.";
-    + resp_addresses: BindAddresses = "", "IP addresses, separated by blanks", str::parse,
+    resp_addresses: BindAddresses = "", "IP addresses, separated by blanks", str::parse,
         "Further addresses at which this node listens for Redis clients, on the port of nodeNresp. An address with - before it is skipped if the machine does not have it.";
-    + unix_socket: Option<PathBuf> = "", "file, none for no socket", file,
+    unix_socket: Option<PathBuf> = "", "file, none for no socket", file,
         "A Unix socket for Redis clients of this machine. It has no TLS, and needs no nodeNresp. Passwords and users apply to it.";
-    + unix_socket_mode: FileMode = "700", "octal permissions", str::parse,
+    unix_socket_mode: FileMode = "700", "octal permissions", str::parse,
         "Who may connect to unix_socket. 770 admits the group of the node's user.";
-    + resp_tls_port: u16 = "0", "port, 0 for none", |text| count(0, 65_535)(text).map(|port| port as u16),
+    resp_tls_port: u16 = "0", "port, 0 for none", |text| count(0, 65_535)(text).map(|port| port as u16),
         "A port with TLS for Redis clients of a node without tls_cert, as tls-port of Redis. It is at the addresses of nodeNresp and resp_addresses. If nodeNresp has the same port, all TCP ports for Redis clients accept TLS only. The peer port and the HTTP port stay without TLS.";
-    + resp_tls_cert: Option<PathBuf> = "", "file", file,
+    resp_tls_cert: Option<PathBuf> = "", "file", file,
         "The certificate chain of resp_tls_port, in PEM form. Renewed files are used within a minute.";
-    + resp_tls_key: Option<PathBuf> = "", "file", file,
+    resp_tls_key: Option<PathBuf> = "", "file", file,
         "The private key of resp_tls_cert, in PEM form.";
-    + resp_tls_ca: Option<PathBuf> = "", "file", file,
+    resp_tls_ca: Option<PathBuf> = "", "file", file,
         "The CA certificates for the clients of resp_tls_port, in PEM form.";
-    + resp_tls_ca_dir: Option<PathBuf> = "", "directory", file,
+    resp_tls_ca_dir: Option<PathBuf> = "", "directory", file,
         "A directory with further CA certificates for these clients, under the names that openssl rehash gives them. It is listed when the node starts.";
-    + resp_tls_clients: ClientAuth = "yes", "yes, optional or no", choice,
+    resp_tls_clients: ClientAuth = "yes", "yes, optional or no", choice,
         "Whether the clients of resp_tls_port must present a certificate (mutual TLS). Unless it is no, it needs resp_tls_ca or resp_tls_ca_dir.";
-    + resp_tls_v13_only: bool = "off", "on or off", switch,
+    resp_tls_v13_only: bool = "off", "on or off", switch,
         "Whether resp_tls_port rejects clients that use TLS 1.2.";
-    + rename_commands: Renames = "", "pairs of a command and its new name, separated by blanks", str::parse,
+    rename_commands: Renames = "", "pairs of a command and its new name, separated by blanks", str::parse,
         "Renames commands for Redis clients and scripts, as rename-command of Redis. An empty name in quotes disables a command. It does not apply to kvctl and the Rust client. Equal on all nodes.", equal in Store;
-    + hello_server: String = "moon", "text", text,
+    hello_server: String = "moon", "text", text,
         "What HELLO returns as the name of the server. Set it to redis for clients that check it, as redis-py does before it enables client-side caching.";
-    + strict_ports: bool = "off", "on or off", switch,
+    strict_ports: bool = "off", "on or off", switch,
         "Whether each port has one identity: a standalone Redis, a node of a Redis Cluster, or a Sentinel. With off the Redis port answers as all three, so some libraries choose a wrong mode. With on, Redis Cluster clients need the cluster port, and Sentinel clients need sentinel_port_offset. Equal on all nodes.", equal in Store;
-    + cluster_port_offset: u16 = "10000", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
+    cluster_port_offset: u16 = "10000", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
         "With strict_ports or with shards, each node also listens for Redis Cluster clients: on the port of nodeNresp plus this. 0 opens no such listener. Equal on all nodes of a shard.", equal in Shard;
-    + sentinel_port_offset: u16 = "0", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
+    sentinel_port_offset: u16 = "0", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
         "Each node also listens as a Sentinel: on the port of nodeNresp plus this. Without strict_ports, clients that do not check the mode of a Sentinel can also ask the Redis port. 0 opens no such listener. Equal on all nodes of a shard.", equal in Shard;
-    + replica_port_offset: u16 = "0", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
+    replica_port_offset: u16 = "0", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
         "Each node also listens as a replica: on the port of nodeNresp plus this. SENTINEL REPLICAS lists these ports, for clients that read from replicas. 0 opens no such listener, and lists no replicas. Equal on all nodes of a shard.", equal in Shard;
-    + preferred_zone: Option<String> = "", "the nodeNzone of some node, none for no preference", zone,
+    preferred_zone: Option<String> = "", "the nodeNzone of some node, none for no preference", zone,
         "The zone whose voters lead whenever one of them is up and keeps up. Choose the one with the clients that write most. Equal on all nodes of a shard.", equal in Shard;
     tick_ms: Duration = "10", "milliseconds, 1 to 1000", milliseconds(1, 1_000),
         "The clock of the Raft core: heartbeats and election timeouts are multiples of it. Smaller costs CPU time while idle, larger makes timeouts coarser.";
@@ -201,11 +194,11 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "Idle time of a Redis connection after which the kernel sends TCP keepalive probes. The connection to a dead machine is closed after about twice this time.";
     stop_timeout_ms: Duration = "5000", "milliseconds, 0 to 600000", milliseconds(0, 600_000),
         "How long a graceful shutdown (SIGTERM or SIGINT) waits for requests in flight.";
-    + drain_ms: Duration = "6000", "milliseconds, 0 to 600000", milliseconds(0, 600_000),
+    drain_ms: Duration = "6000", "milliseconds, 0 to 600000", milliseconds(0, 600_000),
         "How long a node sends its Redis clients to other nodes before a graceful shutdown begins. It is not ready meanwhile, and still serves. Make it longer than your load balancer needs to notice that. It applies with strict_ports, or if the cluster has Sentinel clients.";
     snapshot_log_bytes: usize = "64MiB", "bytes, 64KiB to 64GiB", bytes(64 << 10, 64 << 30),
         "A snapshot is taken, and the log before it removed, when commands of this size have been logged, but not before the log is as large as the last snapshot. While the data is small, that happens earlier: when they are eight times as many as the data has, but at least 8 MiB. Smaller saves disk space and makes restarts faster, larger writes fewer snapshots. A node needs a disk of about four times its data, four times this value, and 64 MiB. When less is free than the next snapshot needs, it refuses writes that add data.";
-    + snapshot_replay_ms: Duration = "0", "milliseconds, 0 to 86400000", milliseconds(0, 86_400_000),
+    snapshot_replay_ms: Duration = "0", "milliseconds, 0 to 86400000", milliseconds(0, 86_400_000),
         "With a value other than 0, a node bounds the time of a restart: the replay of its log may take this long, or as long as the load of its snapshot. It then takes snapshots earlier, and slows writers if a snapshot is late. With 0, that time has no bound.";
     trailing_entries: usize = "10000", "entries, 0 to 10000000", count(0, 10_000_000),
         "Log entries that are kept after a snapshot covers them, so that a follower with a small lag gets entries and not a whole snapshot.";
@@ -219,15 +212,15 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "The interval of scheduled backups.";
     backup_keep: usize = "7", "files, 1 to 10000", count(1, 10_000),
         "Retention: how many backups stay in the directory. Older ones are removed when a new one is complete.";
-    + archive: Option<PathBuf> = "", "s3://BUCKET/PREFIX or directory, none for no archive", file,
+    archive: Option<PathBuf> = "", "s3://BUCKET/PREFIX or directory, none for no archive", file,
         "The continuous archive, from which kvctl restore --at brings back any moment. One follower of each shard uploads snapshots and committed entries, at most 5 seconds behind. All nodes must name the same bucket, or share the directory. Name a server other than Amazon's by ?endpoint=URL. The credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile, a web identity or the container, or with ?credentials=instance from the role of the EC2 instance.";
-    + archive_retention: Duration = "7d", "milliseconds, 10s to 3650 days", milliseconds(10_000, 315_360_000_000),
+    archive_retention: Duration = "7d", "milliseconds, 10s to 3650 days", milliseconds(10_000, 315_360_000_000),
         "How far back the archive can restore. Older objects of this cluster are removed when a later snapshot in the archive has been read back whole.";
-    + rdb_file: Option<PathBuf> = "", "file, none for no RDB file", file,
+    rdb_file: Option<PathBuf> = "", "file, none for no RDB file", file,
         "The RDB file that SAVE and BGSAVE write, for backup scripts and as a way back to Redis. A graceful shutdown writes it if it exists or rdb_save is set. The node does not need it: every acknowledged write is in its log. With shards it has the keys of this node's shard.";
-    + rdb_save: SavePoints = "", "pairs of seconds and changes", str::parse,
+    rdb_save: SavePoints = "", "pairs of seconds and changes", str::parse,
         "The save points. With 3600 1 60 10000, rdb_file is written after an hour if it lacks one change, and after a minute if it lacks 10000. A change is an entry of the log, which may have several writes.";
-    + rdb_format: Target = "redis-7.4", "a server such as redis-7.0, redis-8.8 or valkey-9.1", str::parse,
+    rdb_format: Target = "redis-7.4", "a server such as redis-7.0, redis-8.8 or valkey-9.1", str::parse,
         "The server that is to load rdb_file and the files of redis-cli --rdb, as for kvctl export --for.";
     workers: usize = "0", "threads, 0 for one per core", count(0, 1_024),
         "Threads that run fibers. Lower it to leave cores to other programs. With 0, the nodes of `kvserver cluster` share the cores.";
@@ -243,29 +236,29 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "Most bytes of requests and replies that wait for all Redis clients of a node together. memory_budget limits them, too.";
     max_memory: usize = "0", "bytes, 0 for no limit", bytes(0, 1 << 46),
         "Most memory for keys and values. At the limit the leader refuses commands that may need more, and accepts those that remove keys. Nothing is evicted unless maxmemory_policy asks for it. A node needs 1.5 times this, and memory_budget, and 72 MiB. If the key is left out in a container, it follows the memory limit of the cgroup. Equal on all nodes of a shard, because the value of the leader applies.", equal in Shard;
-    + memory_budget: usize = "0", "bytes, at least 8MiB; 0 follows max_memory", bytes(0, 1 << 46),
+    memory_budget: usize = "0", "bytes, at least 8MiB; 0 follows max_memory", bytes(0, 1 << 46),
         "Most memory for all that is not data: requests, replies, scripts, subscribers, tracking, the end of the log, the history for watches. At the limit the command or the client that holds the most is refused or disconnected. With 0 it is a quarter of max_memory and at least 128 MiB, or 2 GiB without max_memory. Raise it for very large replies, or for many clients with large values.";
-    + container_memory_percent: usize = "100", "0 to 100", count(0, 100),
+    container_memory_percent: usize = "100", "0 to 100", count(0, 100),
         "Share of the memory limit of its cgroup from which the node derives a max_memory that is not set. Lower it if the container runs other processes. With 0 the node ignores the cgroup, which is the default beside an explicit max_memory=0.";
-    + activedefrag: bool = "on", "on or off", switch,
+    activedefrag: bool = "on", "on or off", switch,
         "Whether the node defragments its memory when the resident size exceeds what it counts. Without that, values that change in size can take several times max_memory. CONFIG SET activedefrag changes it for one node, until its restart.";
-    + maxmemory_policy: Option<Stored> = "", "a policy of Redis, empty for noeviction", declared("maxmemory-policy"),
+    maxmemory_policy: Option<Stored> = "", "a policy of Redis, empty for noeviction", declared("maxmemory-policy"),
         "Which keys are evicted at max_memory, such as allkeys-lru. This key and the next eight are settings of CONFIG SET. A value of CONFIG SET or of a restore takes precedence over the file, also after a restart. CONFIG SET with the value of the file makes the file apply again. Equal on all nodes.", equal in Store;
-    + notify_keyspace_events: Option<Stored> = "", "letters of Redis, empty for none", declared("notify-keyspace-events"),
+    notify_keyspace_events: Option<Stored> = "", "letters of Redis, empty for none", declared("notify-keyspace-events"),
         "The classes of keyspace notifications, such as Ex for expired keys.";
-    + slowlog_log_slower_than: Option<Stored> = "", "microseconds, -1 for never, empty for 10000", declared("slowlog-log-slower-than"),
+    slowlog_log_slower_than: Option<Stored> = "", "microseconds, -1 for never, empty for 10000", declared("slowlog-log-slower-than"),
         "The duration from which a command goes into the slow log.";
-    + slowlog_max_len: Option<Stored> = "", "entries, 0 to 10000, empty for 128", declared("slowlog-max-len"),
+    slowlog_max_len: Option<Stored> = "", "entries, 0 to 10000, empty for 128", declared("slowlog-max-len"),
         "The length of the slow log.";
-    + latency_monitor_threshold: Option<Stored> = "", "milliseconds, 0 or empty for never", declared("latency-monitor-threshold"),
+    latency_monitor_threshold: Option<Stored> = "", "milliseconds, 0 or empty for never", declared("latency-monitor-threshold"),
         "The duration from which a command is an event of LATENCY.";
-    + busy_reply_threshold: Option<Stored> = "", "milliseconds, 0 or empty for never", declared("busy-reply-threshold"),
+    busy_reply_threshold: Option<Stored> = "", "milliseconds, 0 or empty for never", declared("busy-reply-threshold"),
         "The duration of a script after which other commands get BUSY instead of waiting.";
-    + tracking_table_max_keys: Option<Stored> = "", "keys, 0 for no limit, empty for 1000000", declared("tracking-table-max-keys"),
+    tracking_table_max_keys: Option<Stored> = "", "keys, 0 for no limit, empty for 1000000", declared("tracking-table-max-keys"),
         "Most keys that a node tracks for client-side caching.";
-    + acllog_max_len: Option<Stored> = "", "entries, 0 to 10000, empty for 128", declared("acllog-max-len"),
+    acllog_max_len: Option<Stored> = "", "entries, 0 to 10000, empty for 128", declared("acllog-max-len"),
         "The length of ACL LOG.";
-    + acl_pubsub_default: Option<Stored> = "", "allchannels, or empty for resetchannels", declared("acl-pubsub-default"),
+    acl_pubsub_default: Option<Stored> = "", "allchannels, or empty for resetchannels", declared("acl-pubsub-default"),
         "The channels that ACL SETUSER gives a new user, a user after the rule reset, and a new selector. Existing users keep their channels.";
     max_inflight_bytes: usize = "256MiB", "bytes, 1MiB to 16GiB", bytes(1 << 20, 16 << 30),
         "Bytes of writes appended by a leader and not yet committed; beyond it writes are refused as overloaded.";
@@ -291,9 +284,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "The sampling ratio: the share of commands that are traced. Set it to 1% or less on a busy cluster, because each traced command costs CPU time. Without this key, OTEL_TRACES_SAMPLER_ARG of the environment counts.";
     traces_ca: Option<PathBuf> = "", "file, none for those of the system", file,
         "The CA certificates for the collector, in PEM form, if traces_endpoint begins with https.";
-} }; }
-
-with_keys!(settings);
+}
 
 impl Settings {
     /// What clients may send.

@@ -30,8 +30,7 @@ mod top;
 mod watch;
 
 pub use kv_transfer::offline::OfflineBackup;
-#[cfg(feature = "sim")]
-pub use kv_transfer::restore::restore_file;
+
 pub use pages::Pages;
 #[doc(hidden)]
 pub use shards::join_shards;

@@ -203,7 +203,7 @@ impl Start {
         self.apply_users(node, gone).map_err(|error| format!("cannot apply the users: {error}"))?;
 
         // The default of `maxmemory` is the limit of the conf file.
-        let own_limit = ("maxmemory", node.cluster().map_or(0, |it| it.memory().own_limit().cast_signed()));
+        let own_limit = ("maxmemory", node.memory().own_limit().cast_signed());
         let defaults =
             ledger.settings.difference(&settings).map(|name| stored_setting(name, None).unwrap_or(own_limit));
         let changes = Vec::from_iter(defaults.chain(self.plan.settings.clone()));

@@ -1,8 +1,6 @@
 //! `NodeApi`: the one interface between the listeners for Redis and HTTP and their node.
 //!
-//! Programs may put a `Backend` of their own behind these listeners. Such a backend provides
-//! [`Execute`] and [`Status`], but no [`Cluster`]. No method waits unless it says so or has a
-//! deadline.
+//! No method waits, unless it says so or has a deadline.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -20,10 +18,8 @@ use kv_node::peers::broadcast::Heard;
 use kv_node::shards::Port;
 use kv_node::status::RedisReplicas;
 use kv_process::net::stream::Stream;
-use kv_protocol::command::since::TYPES_SINCE;
-use kv_protocol::command::{
-    DatabaseCounts, Error, Health, KeyPage, Member, NodeStatus, Program, ReadMode, Request,
-};
+
+use kv_protocol::command::{DatabaseCounts, Error, Health, Member, NodeStatus, Program, ReadMode};
 use kv_protocol::slots::{ReplicaSet, Routes, ShardId, Slots};
 use kv_protocol::wire::proto::{ClientsResponse, RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
@@ -33,55 +29,34 @@ use kv_values::budget::Budget;
 use raft_core::core::NodeId;
 use raft_core::replica::Loading;
 
-/// A node as its listeners see it. It dereferences to the calls that every node answers.
+/// A node as its listeners see it. It dereferences to the calls of [`Serve`].
 pub struct NodeApi {
+    runner: Box<dyn Run>,
     serve: Box<dyn Serve>,
-    cluster: Option<Box<dyn Cluster>>,
 }
 
-/// The calls that every node answers.
-pub trait Serve: Execute + Status + Send + Sync {}
+/// All calls to a node, except the execution of commands.
+pub trait Serve: Administer + Status + Cluster + Send + Sync {}
 
-/// Executes the commands of clients, and keeps their users and settings.
-pub trait Execute {
+/// Executes the commands of clients.
+pub trait Run: Send + Sync {
     /// Executes the first programs of a batch in order, at least one. The others are not started.
     /// After a [transient](Error::is_transient) error, all that follow are answered as skipped.
     fn run(&self, programs: &[Program], options: &RequestOptions, port: Port) -> Answers;
+}
 
-    /// As [`Execute::run`], for the requests that 0.1.0 understands.
-    fn execute(&self, batch: &[Request], options: RequestOptions) -> Vec<Answer<Request>>;
-
-    /// Returns about `limit` keys in the order of `SCAN`, from position `from` on.
-    fn scan(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error>;
-
-    /// Whether [`Execute::run`] works now. It does once every node of the cluster knows programs.
-    fn takes_programs(&self) -> bool;
-
+/// Keeps the users and the settings.
+pub trait Administer {
     /// The users that clients have made, as `View::users` gives
     /// them. `None` if they have made none.
     fn users(&self) -> Option<Bytes>;
 
-    /// Whether [`Execute::users`] has every change that was acknowledged before the node started,
+    /// Whether [`Administer::users`] has every change that was acknowledged before the node started,
     /// or last lost touch with its leader.
     fn knows_users(&self) -> bool;
 
-    /// Whether users can be changed now. They can once every node of the cluster checks their
-    /// rights.
-    ///
-    /// # Errors
-    /// Fails while a node does not check their rights, and names that node.
-    fn keeps_users(&self) -> Result<(), Error>;
-
     /// Whether requests are sent on to the leader. If not, clients are sent there.
     fn forwards(&self) -> bool;
-
-    /// The most bytes that keys and values may take; 0 is no limit. `None` if the limit cannot be
-    /// changed while the node runs.
-    fn max_memory(&self) -> Option<u64>;
-
-    /// Changes that limit of this node until its next start. One of
-    /// [`Execute::keep_settings`] takes precedence.
-    fn set_max_memory(&self, bytes: u64);
 
     /// The value that `CONFIG SET` has given a setting on all nodes, or else that of the
     /// configuration file.
@@ -94,19 +69,17 @@ pub trait Execute {
     /// Fails for the same reasons as a write.
     fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error>;
 
-    /// Why no command can be queued for a transaction now. Others may take another way.
+    /// The error for each command that a client queues in a transaction now, if there is one.
     fn refusal_to_queue(&self) -> Option<&'static str>;
 }
 
 /// Reports on the node, for `INFO` and the HTTP pages.
 pub trait Status {
-    /// Where the node stands, without waiting for anything.
+    /// The role, the indices and the counts of the node.
     fn status(&self) -> NodeStatus;
 
     /// As [`Status::status`], but it may lack the activity, which takes most of the time.
-    fn brief_status(&self) -> NodeStatus {
-        self.status()
-    }
+    fn brief_status(&self) -> NodeStatus;
 
     /// What is unsafe about the configuration, for people.
     fn warnings(&self) -> Vec<String>;
@@ -142,8 +115,8 @@ pub trait Status {
     fn ready(&self) -> Result<(), String>;
 }
 
-/// The calls that need a Raft group.
-pub trait Cluster: Send + Sync {
+/// The node as a member of its cluster: its Raft group, its store and the other nodes.
+pub trait Cluster {
     fn change_feed(&self) -> &ChangeFeed;
 
     /// Whether this node is a witness.
@@ -163,9 +136,6 @@ pub trait Cluster: Send + Sync {
     fn current_budget(&self) -> &Arc<Budget>;
 
     fn memory(&self) -> &MemoryLimit;
-
-    /// Whether every member understands a version of the application.
-    fn all_understand(&self, version: u16) -> bool;
 
     fn leads(&self) -> bool;
 
@@ -189,7 +159,7 @@ pub trait Cluster: Send + Sync {
     /// See [`Group::knew_users`](kv_node::group::Group::knew_users).
     fn knew_users(&self) -> bool;
 
-    /// Notes that [`Execute::users`] are those that the leader had at `as_of`.
+    /// Notes that [`Administer::users`] are those that the leader had at `as_of`.
     fn confirm_users(&self, as_of: Instant);
 
     fn roll_calls(&self) -> &RollCalls;
@@ -251,7 +221,7 @@ pub trait Cluster: Send + Sync {
     /// How many members are known to have an entry on disk. A follower waits for the leader.
     fn members_with(&self, index: u64) -> usize;
 
-    /// Says so if the node is no member of its cluster.
+    /// A sentence for people, if the node is no member of its cluster.
     fn outside(&self) -> Option<String>;
 
     /// Lets the node see whether a client is still there, until [`Cluster::remove_client`].
@@ -324,22 +294,14 @@ impl Deref for NodeApi {
 }
 
 impl NodeApi {
-    pub fn new(serve: Box<dyn Serve>, cluster: Option<Box<dyn Cluster>>) -> Arc<NodeApi> {
-        Arc::new(NodeApi { serve, cluster })
+    pub fn new(runner: Box<dyn Run>, serve: Box<dyn Serve>) -> Arc<NodeApi> {
+        Arc::new(NodeApi { runner, serve })
     }
 
-    /// `None` for a program's own backend.
-    pub fn cluster(&self) -> Option<&dyn Cluster> {
-        self.cluster.as_deref()
-    }
-
-    /// Returns the cluster, or the error for a command that needs one.
-    pub(crate) fn require_cluster(&self) -> Result<&dyn Cluster, Error> {
-        self.cluster().ok_or_else(not_replicated)
-    }
-
-    pub(crate) fn settings(&self) -> Option<&Settings> {
-        self.cluster().map(Cluster::settings)
+    /// Executes the first programs of a batch, as [`Run::run`] describes.
+    #[inline]
+    pub fn run(&self, programs: &[Program], options: &RequestOptions, port: Port) -> Answers {
+        self.runner.run(programs, options, port)
     }
 
     /// The options for the requests of this node's own clients.
@@ -355,22 +317,6 @@ impl NodeApi {
 
     /// `None` in a cluster without shards.
     pub(crate) fn routes(&self) -> Option<Arc<Routes>> {
-        self.cluster()?.store().routes()
+        self.store().routes()
     }
-
-    /// The longest round trip to a member.
-    pub(crate) fn round_trip(&self) -> Duration {
-        self.cluster().map_or(Duration::ZERO, |it| it.round_trip())
-    }
-
-    /// Whether all members have collections, blocking commands and pub/sub.
-    pub fn has_types(&self) -> bool {
-        self.cluster().is_some_and(|it| it.all_understand(TYPES_SINCE))
-    }
-}
-
-/// The error for what needs a Raft group.
-pub(crate) fn not_replicated() -> Error {
-    let message = "this server has no blocking commands, no pub/sub and no client-side caching";
-    Error::Rejected { message: message.to_owned() }
 }

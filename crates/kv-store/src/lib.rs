@@ -3,7 +3,7 @@
 //!
 //! Its log events have targets in `kvserver`, so that one filter covers a node.
 //!
-//! **This crate is internal**, and any release may change it. Programs use `kvserver::store`.
+//! **This crate is internal**, and any release may change it.
 #![cfg_attr(not(test), forbid(unsafe_code))]
 #![allow(
     missing_docs,

@@ -17,11 +17,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sim::Sim;
 use fiber_runtime::time;
-use kvserver::command::{
+use kv_protocol::command::{
     Call, Choice, Command, CommandError, Compare, Outcome, Program, Read, ReadOutcome, Reply, Session, Test,
     Write, program,
 };
-use kvserver::store::{KvMachine, Store};
+use kv_store::keyspace::Store;
+use kv_store::machine::KvMachine;
 use moon_testkit::effort::few_or_all;
 use moon_tests::history::{End, History};
 use moon_tests::linearizability::{Limits, Verdict, check};

@@ -2,7 +2,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use kvserver::clerk::{BlockingClerk, ClerkConfig, ClerkError};
+use kv_client::{BlockingClerk, ClerkConfig, ClerkError};
 use moon_testkit::wait::wait_until;
 use moon_tests::cluster::{Cluster, Options, TIMEOUT};
 use moon_tests::linearizability::{Limits, check};

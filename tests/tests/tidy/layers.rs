@@ -92,8 +92,8 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
             &["changes", "status"],
         ],
     ),
-    ("kv-listeners", &[&["api", "listener"], &["http", "resp"], &["backend"]]),
-    ("kvserver", &[&["uploads"], &["service"], &["daemon"], &["redis_server"], &["compat"]]),
+    ("kv-listeners", &[&["api", "listener"], &["http", "resp"]]),
+    ("kvserver", &[&["uploads"], &["service"], &["daemon"], &["redis_server"]]),
 ];
 
 #[test]

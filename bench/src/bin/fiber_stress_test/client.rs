@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use bench_kit::splitmix::SplitMix64;
 use bytes::Bytes;
 use fiber_runtime::time;
-use kvserver::clerk::{Clerk, ClerkError};
+use kv_client::{Clerk, ClerkError};
 use moon_bench::latency::Latencies;
 
 use super::{Arguments, Mode, Progress};

@@ -7,12 +7,11 @@ use std::sync::Arc;
 use kv_node::auth::users::Admission;
 use kv_process::metrics::{fibers, process};
 use kv_protocol::command::{Member, NodeStatus};
-use serde_json::Value;
 
 use super::login::{Guard, challenge};
 use super::request::{Method, Request};
 use super::response::Response;
-use crate::api::{Cluster, NodeApi};
+use crate::api::NodeApi;
 
 /// The data from which the pages are made.
 pub(super) struct Pages {
@@ -24,9 +23,9 @@ type Page = fn(&Pages) -> Response;
 
 const PAGES: &[(&str, Page)] = &[
     ("/", |_| Response::file("text/html; charset=utf-8", include_str!("dashboard/index.html"))),
-    ("/overview", |pages| of_dashboard(pages.node.cluster().map(Cluster::dashboard_overview))),
-    ("/history", |pages| of_dashboard(pages.node.cluster().map(Cluster::dashboard_history))),
-    ("/verdict", |pages| of_dashboard(pages.node.cluster().map(Cluster::verdict))),
+    ("/overview", |pages| Response::json(&pages.node.dashboard_overview())),
+    ("/history", |pages| Response::json(&pages.node.dashboard_history())),
+    ("/verdict", |pages| Response::json(&pages.node.verdict())),
     ("/cluster", |pages| Response::json(&pages.node.member_states())),
     ("/shards", |pages| Response::json(&pages.node.shards())),
     ("/metrics", Pages::metrics),
@@ -61,7 +60,7 @@ impl Pages {
     /// The answer to a request.
     pub(super) fn answer(&self, request: &Request, peer: SocketAddr) -> Response {
         let path = &*request.path;
-        if NEED_DATA.contains(&path) && self.is_witness() {
+        if NEED_DATA.contains(&path) && self.node.is_witness() {
             return Response::text(404, "this node is a witness: a data node has this page");
         }
         if GUARDED.contains(&path) {
@@ -95,10 +94,6 @@ impl Pages {
         }
     }
 
-    fn is_witness(&self) -> bool {
-        self.node.cluster().is_some_and(Cluster::is_witness)
-    }
-
     fn status(&self) -> Response {
         #[derive(serde::Serialize)]
         struct Page {
@@ -111,8 +106,8 @@ impl Pages {
         }
         Response::json(&Page {
             status: self.node.status(),
-            is_witness: self.is_witness(),
-            witnesses: self.node.cluster().map(Cluster::witnesses).unwrap_or_default(),
+            is_witness: self.node.is_witness(),
+            witnesses: self.node.witnesses(),
             warnings: self.node.warnings(),
             failing_jobs: self.node.failing_jobs(),
         })
@@ -131,12 +126,5 @@ impl Pages {
             Ok(()) => Response::text(200, "ok"),
             Err(reason) => Response::text(503, format!("not ready: {reason}")),
         }
-    }
-}
-
-fn of_dashboard(json: Option<Value>) -> Response {
-    match json {
-        Some(json) => Response::json(&json),
-        None => Response::text(404, "this server is no node of a cluster"),
     }
 }

@@ -348,9 +348,8 @@ impl Access {
     /// later, it goes on with these for what it answers itself.
     pub(super) fn knew_users(&self) -> bool {
         // Relaxed: the store has its own synchronization.
-        let has_caught_up =
-            || self.node.cluster().map_or_else(|| self.node.knows_users(), |it| it.knew_users());
-        if !self.knew_users.load(Ordering::Relaxed) && has_caught_up() {
+
+        if !self.knew_users.load(Ordering::Relaxed) && self.node.knew_users() {
             self.was_alone.store(self.node.routes().is_none(), Ordering::Relaxed);
             self.knew_users.store(true, Ordering::Relaxed);
         }
@@ -359,7 +358,7 @@ impl Access {
 
     /// Whether the node's store has become a shard, and lacks the users of its cluster.
     fn is_new_shard(&self) -> bool {
-        self.node.cluster().is_some_and(|it| it.lacks_shared_keys())
+        self.node.lacks_shared_keys()
     }
 
     /// Whether the users of another store have replaced those with which clients have logged in. It
@@ -379,13 +378,10 @@ impl Access {
         self.ahead.or(self.users.directory(self.node.users(), &conf), &conf)
     }
 
-    /// A number that rises when [`Self::users`] changes, and takes no lock. `None` if there is
-    /// none.
-    pub(super) fn user_changes(&self) -> Option<u64> {
-        Some(
-            self.node.cluster()?.store().apply_events.user_changes.load(Ordering::SeqCst)
-                + self.changes.load(Ordering::SeqCst),
-        )
+    /// A number that rises when [`Self::users`] changes, and takes no lock.
+    pub(super) fn user_changes(&self) -> u64 {
+        self.node.store().apply_events.user_changes.load(Ordering::SeqCst)
+            + self.changes.load(Ordering::SeqCst)
     }
 
     fn conf_password(&self) -> Password {
@@ -397,7 +393,7 @@ impl Access {
     #[cold]
     fn refresh_for_open_login(&self) -> bool {
         self.knew_users()
-            && self.node.cluster().is_some_and(|it| it.reaches_leader())
+            && self.node.reaches_leader()
             && self.users().default_user().is_open()
             && self.newest_users(self.login_deadline()).is_ok()
     }
@@ -430,24 +426,17 @@ impl Access {
         while self.is_new_shard() && time::now() + PAUSE < wait_until {
             time::sleep(PAUSE);
         }
-        // Older members have no users. A node that is behind may know an old list of members.
-        let has_none = !self.node.takes_programs();
-        if self.is_new_shard() || (has_none && !self.knew_users()) {
+        if self.is_new_shard() {
             return Err(Error::refused(Refusal::Starting));
-        } else if has_none {
-            return Ok(self.users());
         }
-        let run = |program| match self.node.cluster() {
-            Some(cluster) => cluster.run_in(None, program, deadline),
-            None => self.node.run_one(program, deadline),
-        };
+        let run = |program| self.node.run_in(None, program, deadline);
         let asked = time::now();
         let conf = self.conf_password();
         let users = record::newest(run, &conf, &self.users())?;
         if !self.users.directory(self.node.users(), &conf).is_since(&users) {
             self.note_users(&users);
-        } else if let Some(cluster) = self.node.cluster() {
-            cluster.confirm_users(asked);
+        } else {
+            self.node.confirm_users(asked);
         }
         Ok(users)
     }
@@ -458,7 +447,6 @@ impl Access {
         deadline: Instant,
         edit: impl Fn(&Directory) -> Result<(Option<Directory>, T), String>,
     ) -> Result<(Arc<Directory>, T), Error> {
-        self.node.keeps_users()?;
         let run = |program| self.node.run_one(program, deadline);
         let (users, result) = record::change(run, &self.conf_password(), Some(&self.users()), edit)?;
         self.note_users(&users);

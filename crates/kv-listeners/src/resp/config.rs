@@ -38,8 +38,6 @@ pub struct Config {
     /// Most bytes of requests and replies that wait, in total, for all clients which send without
     /// reading.
     pub max_backlog_bytes: usize,
-    /// The limit on memory that `CONFIG GET` and `INFO` show; 0 is none.
-    pub max_memory: usize,
 }
 
 impl Default for Config {
@@ -55,7 +53,6 @@ impl Default for Config {
             min_bytes_per_second: 16 * 1024,
             max_client_backlog_bytes: 512 * 1024 * 1024,
             max_backlog_bytes: 1024 * 1024 * 1024,
-            max_memory: 0,
         }
     }
 }

@@ -107,9 +107,7 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         is_monitoring: false,
         memory: memory::Memory::new(server.budget.client()),
     };
-    if let Some(cluster) = server.node.cluster() {
-        cluster.add_client(connection.id, stream.share());
-    }
+    server.node.add_client(connection.id, stream.share());
     let admitted = if has_users { server.access.admit(connection.peer.ip()) } else { Err(access::LOADING) };
     if let Err(refusal) = admitted {
         client.output.error(refusal);
@@ -175,9 +173,7 @@ impl Drop for ClientConnection<'_> {
             std::mem::forget(self.stream.share());
         }
         self.session.end_pushes(self.server, self.connection);
-        if let Some(cluster) = self.server.node.cluster() {
-            cluster.remove_client(self.connection.id);
-        }
+        self.server.node.remove_client(self.connection.id);
     }
 }
 

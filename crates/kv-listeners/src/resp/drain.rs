@@ -20,7 +20,6 @@ use super::local::sentinel;
 use super::ports::PortKind;
 use super::push::blocked::End;
 use super::state::ServerState;
-use crate::api::Cluster;
 
 /// The question whether another node drains, too.
 pub(super) const DRAINS: &str = "drains";
@@ -35,17 +34,16 @@ const SILENCE: Duration = Duration::from_millis(20);
 const SILENCE_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) fn is_draining(server: &ServerState) -> bool {
-    server.node.cluster().is_some_and(|it| it.is_draining())
+    server.node.is_draining()
 }
 
 /// Returns when only clients are left that wait for others, or at once if none could be sent away.
 pub(super) fn drain(server: &ServerState, length: Duration) {
     let listener = &server.listener;
-    let Some(cluster) = server.node.cluster() else { return };
     let oldest = listener.list().first().map_or(u64::MAX, |connection| connection.id);
     let is_wanted =
         !length.is_zero() && (server.ports.is_strict || sentinel::mark::may_be_client(server, oldest));
-    if !is_wanted || listener.accepted.get() == 0 || !has_staying_majority(server, cluster) {
+    if !is_wanted || listener.accepted.get() == 0 || !has_staying_majority(server) {
         return;
     }
     tracing::info!(
@@ -55,11 +53,11 @@ pub(super) fn drain(server: &ServerState, length: Duration) {
     );
     let began = time::now();
     let mut used_at = began;
-    while time::now() < (began + length).min(used_at + length / 3) && has_staying_majority(server, cluster) {
+    while time::now() < (began + length).min(used_at + length / 3) && has_staying_majority(server) {
         let accepted = listener.accepted.get();
-        cluster.step_aside();
+        server.node.step_aside();
         time::sleep(PERIOD);
-        if cluster.leader().is_some() && !cluster.leads() {
+        if server.node.leader().is_some() && !server.node.leads() {
             redirect_blocked_clients(server);
         }
         if listener.len() > 0 || listener.accepted.get() > accepted {
@@ -67,9 +65,9 @@ pub(super) fn drain(server: &ServerState, length: Duration) {
         }
     }
     listener.stop_accepting();
-    close_silent_connections(server, cluster, SILENCE_WAIT);
+    close_silent_connections(server, SILENCE_WAIT);
     server.last_replies.begin();
-    close_silent_connections(server, cluster, server.timeouts.request());
+    close_silent_connections(server, server.timeouts.request());
 }
 
 /// Ends the blocking commands at the cluster port, whose clients would otherwise get no `MOVED`.
@@ -80,13 +78,13 @@ fn redirect_blocked_clients(server: &ServerState) {
 }
 
 /// Whether the other voters that are up and do not drain are a majority, with a data node.
-fn has_staying_majority(server: &ServerState, cluster: &dyn Cluster) -> bool {
+fn has_staying_majority(server: &ServerState) -> bool {
     let status = server.node.brief_status();
     let health = server.node.health();
     let is_up_voter = |id| health.up_except(status.id).any(|member| member.id == id && member.votes);
     let others = status.members.iter().filter(|member| is_up_voter(member.id));
     let deadline = time::now() + PERIOD + server.node.round_trip() * 2;
-    let answers = at_once(others, |it| cluster.ask_about_clients(&it.rpc, vec![DRAINS.into()], deadline));
+    let answers = at_once(others, |it| server.node.ask_about_clients(&it.rpc, vec![DRAINS.into()], deadline));
     let staying = answers.iter().filter(|heard| !matches!(heard, Heard::Answer(drains) if drains.count > 0));
     let staying = staying.count();
     let witnesses = health.witnesses.iter().filter(|id| is_up_voter(**id)).count();
@@ -94,7 +92,7 @@ fn has_staying_majority(server: &ServerState, cluster: &dyn Cluster) -> bool {
 }
 
 /// Closes each connection when it has been silent, until none is left or `limit` has passed.
-fn close_silent_connections(server: &ServerState, cluster: &dyn Cluster, limit: Duration) {
+fn close_silent_connections(server: &ServerState, limit: Duration) {
     let deadline = time::now() + limit;
     while time::now() < deadline {
         let mut open = server.listener.list();
@@ -109,7 +107,7 @@ fn close_silent_connections(server: &ServerState, cluster: &dyn Cluster, limit: 
         let slept = time::now().saturating_duration_since(began);
         for connection in open.iter().filter(|connection| connection.idle_for() >= slept) {
             // On a busy machine, a request may have arrived that its fiber has not read yet.
-            let stream = cluster.stream_of_client(connection.id);
+            let stream = server.node.stream_of_client(connection.id);
             if !stream.as_ref().is_some_and(Stream::has_input)
                 && connection.close()
                 && let Some(stream) = stream

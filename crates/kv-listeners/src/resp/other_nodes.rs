@@ -78,8 +78,7 @@ impl OtherNodes {
         words: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<ClientsResponse, Silence> {
-        let cluster = self.node.cluster().ok_or(Silence::Unreachable)?;
-        match cluster.ask_about_clients(&node.address, words, deadline) {
+        match self.node.ask_about_clients(&node.address, words, deadline) {
             Heard::Answer(response) => Ok(response),
             Heard::Older => Err(Silence::Older),
             Heard::Nothing => Err(Silence::Unreachable),
@@ -88,15 +87,14 @@ impl OtherNodes {
 
     /// Returns the nodes, each with whether it is up.
     fn list(&self) -> Vec<(OtherNode, bool)> {
-        let Some(cluster) = self.node.cluster() else { return Vec::new() };
         let routes = self.node.routes();
-        let own = (routes.as_ref().map(|routes| routes.own.shard), cluster.id().0);
+        let own = (routes.as_ref().map(|routes| routes.own.shard), self.node.id().0);
         let replica_sets = match &routes {
             None => {
                 vec![(None, Description::of(self.node.brief_status(), &self.node.health()).replica_set())]
             }
             Some(routes) => {
-                at_once(routes.map.shards.keys(), |id| (Some(*id), cluster.replica_set(routes, *id)))
+                at_once(routes.map.shards.keys(), |id| (Some(*id), self.node.replica_set(routes, *id)))
             }
         };
         let mut nodes = Vec::new();

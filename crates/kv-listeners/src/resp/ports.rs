@@ -29,14 +29,13 @@ pub(super) struct Ports {
 }
 
 impl Ports {
-    pub(super) fn new(plain: u16, settings: Option<&Settings>) -> Ports {
-        let offset = |of: fn(&Settings) -> u16| settings.map_or(0, of);
+    pub(super) fn new(plain: u16, settings: &Settings) -> Ports {
         let offsets = [
-            (PortKind::Cluster, offset(|it| it.cluster_port_offset)),
-            (PortKind::Sentinel, offset(|it| it.sentinel_port_offset)),
-            (PortKind::Replica, offset(|it| it.replica_port_offset)),
+            (PortKind::Cluster, settings.cluster_port_offset),
+            (PortKind::Sentinel, settings.sentinel_port_offset),
+            (PortKind::Replica, settings.replica_port_offset),
         ];
-        Ports { plain, offsets, is_strict: settings.is_some_and(|it| it.strict_ports) }
+        Ports { plain, offsets, is_strict: settings.strict_ports }
     }
 
     /// Returns the only kind of server as which a port answers. `None` if it answers as all.
@@ -88,7 +87,7 @@ mod tests {
     #[test]
     fn an_offset_that_gives_no_port_of_its_own_is_refused() {
         let refusal = |plain, sentinel_port_offset| {
-            let ports = Ports::new(plain, Some(&Settings { sentinel_port_offset, ..Settings::default() }));
+            let ports = Ports::new(plain, &Settings { sentinel_port_offset, ..Settings::default() });
             ports.listen(([127, 0, 0, 1], plain).into()).map(drop).unwrap_err().to_string()
         };
         assert_eq!(refusal(65_535, 1), "sentinel_port_offset=1: the port is above 65535");

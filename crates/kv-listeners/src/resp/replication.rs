@@ -114,7 +114,6 @@ impl<'a> Master<'a> {
     /// The reply that refuses it.
     pub(super) fn admit(&self, words: Arguments<'_>) -> Result<Start<'a>, String> {
         let node = &self.server.node;
-        let cluster = node.require_cluster().map_err(|error| format!("ERR {error}"))?;
         if !self.login.may_back_up() {
             return Err(
                 "NOPERM a replica needs the right to back up: GET on all keys, and ACL LIST".to_owned()
@@ -129,7 +128,7 @@ impl<'a> Master<'a> {
             false => Err("ERR the file has no length in advance: send REPLCONF capa eof first".to_owned()),
         };
         let current_state = || {
-            let state = cluster.state_now(deadline);
+            let state = node.state_now(deadline);
             state.map_err(|error| unavailable(format!("the node has no current state to copy: {error}")))
         };
         if self.handshake.is_rdb_only {
@@ -140,7 +139,7 @@ impl<'a> Master<'a> {
         } else if !is_psync {
             return Err("ERR SYNC needs REPLCONF rdb-only 1. A replica uses PSYNC".to_owned());
         }
-        let listener = cluster.store().capture.open_for_replica(&self.server.budget);
+        let listener = node.store().capture.open_for_replica(&self.server.budget);
         let listener =
             listener.ok_or_else(|| unavailable(format!("the node has {MAX_REPLICAS} replicas")))?;
         // The replica may be the source, which would replace its keys by older ones.
@@ -203,8 +202,7 @@ impl<'a> Master<'a> {
     }
 
     fn step(&self, step: &Step, deadline: Instant) -> Result<Option<Source>, String> {
-        let cluster = self.server.node.require_cluster().map_err(unavailable)?;
-        let reply = cluster.run_in(None, step.program([]), deadline).map_err(unavailable)?;
+        let reply = self.server.node.run_in(None, step.program([]), deadline).map_err(unavailable)?;
         Source::of_reply(&reply).map_err(unavailable)
     }
 
@@ -217,14 +215,13 @@ impl<'a> Master<'a> {
         let mut out = Socket { stream: self.stream, unsent: Vec::new() };
         out.write_all(greeting.unwrap_or_default().as_bytes()).map_err(|error| error.to_string())?;
         let Some(listener) = listener else {
-            let target = self.server.node.settings().map(|settings| settings.rdb_format).unwrap_or_default();
+            let target = self.server.node.settings().rdb_format;
             let has_keys = !self.handshake.is_for_functions;
             let sent = send_file(&mut out, |out| write_snapshot(&pin, out, target, has_keys));
             return sent.map(drop).map_err(|error| error.to_string());
         };
         let signals = Signals::default();
-        let cluster = self.server.node.cluster().expect("it has admitted the replica");
-        let entry = cluster.redis_replicas().entry(self.name());
+        let entry = self.server.node.redis_replicas().entry(self.name());
         if !needs_copy {
             entry.note_acknowledgement();
         }
@@ -361,7 +358,7 @@ fn send_rounds(
         if time::now() >= ping {
             ping = time::now() + PING_PERIOD;
             // The replica of a node that is cut off learns of it by the silence.
-            if master.server.node.cluster().is_none_or(|it| it.has_current_log()) {
+            if master.server.node.has_current_log() {
                 commands.put(&[b"PING"])?;
             }
         }

@@ -70,8 +70,7 @@ impl Server {
             full: Full::Refuse,
             refusal,
             keepalive: config.keepalive,
-            // The backend of another program has no executor to be near to.
-            placement: node.cluster().and_then(|_| Placement::new()),
+            placement: Placement::new(),
         };
         let listener = Listener::new(options, metrics);
         let state = ServerState::new(sockets[0].local_addr()?, config, node, listener, metrics);
@@ -188,11 +187,9 @@ impl ServerHandle {
         state.registrar.stop_all(deadline.min(time::now() + state.timeouts.remote()));
         state.orphans.wake();
         state.redirects.wake();
-        if let Some(cluster) = state.node.cluster() {
-            cluster.store().apply_events.wake();
-            cluster.store().apply_events.shards.notify_one();
-            cluster.roll_calls().wanted.notify_one();
-        }
+        state.node.store().apply_events.wake();
+        state.node.store().apply_events.shards.notify_one();
+        state.node.roll_calls().wanted.notify_one();
     }
 }
 
@@ -275,15 +272,14 @@ fn follow_shards(state: &Arc<ServerState>) {
     /// Pause between two looks at the map, and between two attempts to listen.
     const PERIOD: Duration = Duration::from_millis(50);
     const RETRY: Duration = Duration::from_secs(5);
-    let Some(cluster) = state.node.cluster() else { return };
-    while cluster.store().routes().is_none() && !state.listener.is_stopping() {
-        cluster.store().apply_events.shards.wait_until(time::now() + RETRY);
+    while state.node.store().routes().is_none() && !state.listener.is_stopping() {
+        state.node.store().apply_events.shards.wait_until(time::now() + RETRY);
     }
-    let offset = state.node.settings().map_or(0, |it| it.cluster_port_offset);
+    let offset = state.node.settings().cluster_port_offset;
     let mut listens_at = (offset > 0 && !state.ports.is_strict).then(time::now);
     while !state.listener.is_stopping() {
         state.registrar.follow_map();
-        cluster.store().apply_events.relay.forget_readers(time::now());
+        state.node.store().apply_events.relay.forget_readers(time::now());
         if listens_at.is_some_and(|at| time::now() >= at) {
             listens_at = None;
             let port = state.address.port().checked_add(offset).ok_or(io::Error::other("it is above 65535"));

@@ -101,10 +101,9 @@ impl ServerState {
         listener: Arc<Listener<Client>>,
         registry: &Registry,
     ) -> ServerState {
-        let cluster = node.cluster();
-        let first_client_id = cluster.map_or(1, |it| client_ids::first(it.id().0));
+        let first_client_id = client_ids::first(node.id().0);
         listener.number_from(first_client_id);
-        let budget = cluster.map(|it| Arc::clone(it.current_budget())).unwrap_or_default();
+        let budget = Arc::clone(node.current_budget());
         let config = Arc::new(config);
         let timeouts = Timeouts::new(&node, &config);
         let settings = Arc::<Settings>::default();
@@ -113,7 +112,7 @@ impl ServerState {
         let statistics = Statistics::new(&node, &settings, &metrics, registry, &listener);
 
         let stop = Arc::<Stop>::default();
-        let blocked = Arc::new(Blocked::new(cluster.map(|it| it.blocked_sockets()).unwrap_or_default()));
+        let blocked = Arc::new(Blocked::new(node.blocked_sockets()));
         let subscriptions = Arc::<Subscriptions>::default();
         let own = Registration::new(None, &blocked);
         let push_queues = PushQueues::new(&config, &budget, &metrics);
@@ -158,7 +157,7 @@ impl ServerState {
         let orphans = Orphans::new(&metrics, &listener, &stop, &registrar);
         let ports = Ports::new(address.port(), node.settings());
         ServerState {
-            renames: node.settings().map(|it| it.rename_commands.clone()).unwrap_or_default(),
+            renames: node.settings().rename_commands.clone(),
             node,
             config,
             timeouts,
@@ -214,11 +213,6 @@ impl ServerState {
     /// How the commands of a port reach their shards.
     pub(super) fn port_of(&self, port: u16) -> Port {
         if self.ports.kind(port) == PortKind::Cluster { Port::Cluster } else { Port::Plain }
-    }
-
-    /// The most bytes that keys and values may take; 0 is no limit.
-    pub(super) fn max_memory(&self) -> u64 {
-        self.node.max_memory().unwrap_or(self.config.max_memory as u64)
     }
 
     /// The name of the policy of eviction.

@@ -50,7 +50,8 @@ pub struct Spec {
     pub(super) signature: Signature,
     pub run: Run,
     pub(super) multi_error: Option<&'static str>,
-    pub(crate) syntax: &'static str,
+    /// The arguments, as the manual shows them.
+    pub syntax: &'static str,
     pub(crate) group: &'static str,
     pub(super) summary: &'static str,
     /// How it differs from Redis.

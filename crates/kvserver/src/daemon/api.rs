@@ -12,7 +12,7 @@ use kv_admin::members::MemberChanges;
 use kv_admin::resharding::Resharder;
 use kv_admin::settings::StoredSettings;
 use kv_config::{Config, Settings};
-use kv_listeners::api::{Cluster, Execute, Serve, Status};
+use kv_listeners::api::{Administer, Cluster, Run, Serve, Status};
 use kv_listeners::resp::lifecycle::Lifecycle;
 use kv_node::auth::users::{Admission, Auth};
 use kv_node::changes::ChangeFeed;
@@ -22,24 +22,22 @@ use kv_node::forward::dispatcher::Dispatcher;
 use kv_node::forward::forwarder::Forwarder;
 use kv_node::forward::leaders::LeaderCache;
 use kv_node::forward::reads::{FollowerReads, LocalReads};
-use kv_node::forward::scan::Scanner;
+
 use kv_node::group::cross_slot::CrossSlotCounters;
 use kv_node::group::{Answer, Answers, Group, MemoryLimit, RequestOptions, RollCalls, Sockets};
 use kv_node::peers::broadcast::Heard;
 use kv_node::peers::connections::Peers;
 use kv_node::peers::health::FailureDetector;
 use kv_node::peers::view::MemberView;
-use kv_node::shards::clerks::ClerkRouter;
+
 use kv_node::shards::{Port, Shards};
 use kv_node::status::{RedisReplicas, StatusReporter};
 use kv_node::topology::replica_sets::Topology;
 use kv_process::net::stream::Stream;
-use kv_protocol::command::since::USERS_SINCE;
+
 use kv_protocol::command::stop::OUT_OF_MEMORY;
-use kv_protocol::command::{
-    DatabaseCounts, Error, Health, KeyPage, Member, NodeStatus, Program, Refusal, Request,
-};
-use kv_protocol::slots::{FIRST_SHARD, ReplicaSet, Routes, ShardId, Slots};
+use kv_protocol::command::{DatabaseCounts, Error, Health, Member, NodeStatus, Program, Refusal};
+use kv_protocol::slots::{ReplicaSet, Routes, ShardId, Slots};
 use kv_protocol::wire::programs::ProgramAnswer;
 use kv_protocol::wire::proto::{
     ClientsRequest, ClientsResponse, KvClientsClient, RelayRequest, RelayResponse, TransferRequest,
@@ -67,8 +65,7 @@ pub(crate) struct Api {
     pub(super) reads: Arc<FollowerReads>,
     pub(super) barrier: Arc<ReadBarrier>,
     pub(super) dispatcher: Arc<Dispatcher>,
-    pub(super) scanner: Arc<Scanner>,
-    pub(super) clerks: Arc<ClerkRouter>,
+
     pub(super) auth: Arc<Auth>,
     pub(super) topology: Arc<Topology>,
     pub(super) resharder: Arc<Resharder>,
@@ -82,23 +79,13 @@ pub(crate) struct Api {
 
 impl Serve for Api {}
 
-impl Execute for Api {
+impl Run for Api {
     fn run(&self, programs: &[Program], options: &RequestOptions, port: Port) -> Answers {
         self.shards.run(programs, options, port)
     }
+}
 
-    fn execute(&self, batch: &[Request], options: RequestOptions) -> Vec<Answer<Request>> {
-        self.clerks.route_requests(batch, FIRST_SHARD, options)
-    }
-
-    fn scan(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error> {
-        self.scanner.scan_keys(from, limit, options)
-    }
-
-    fn takes_programs(&self) -> bool {
-        self.group.versions.all_understand(Program::SINCE)
-    }
-
+impl Administer for Api {
     fn users(&self) -> Option<Bytes> {
         self.group.store.view().users()
     }
@@ -107,27 +94,14 @@ impl Execute for Api {
         self.group.knows_users()
     }
 
-    fn keeps_users(&self) -> Result<(), Error> {
-        let is_known = self.group.versions.common() >= USERS_SINCE;
-        if is_known { Ok(()) } else { Err(self.group.versions.refusal(USERS_SINCE)) }
-    }
-
     fn forwards(&self) -> bool {
         self.config.settings.forward
-    }
-
-    fn max_memory(&self) -> Option<u64> {
-        Some(self.group.memory.limit())
     }
 
     fn refusal_to_queue(&self) -> Option<&'static str> {
         // With shards, the transaction may be for another shard, whose memory need not be full.
         let is_full = self.group.memory.is_full() && self.group.leads();
         (is_full && self.group.store.routes().is_none()).then_some(OUT_OF_MEMORY)
-    }
-
-    fn set_max_memory(&self, bytes: u64) {
-        self.group.memory.set_own_limit(bytes);
     }
 
     fn setting(&self, name: &str) -> Option<i64> {
@@ -224,10 +198,6 @@ impl Cluster for Api {
 
     fn memory(&self) -> &MemoryLimit {
         &self.group.memory
-    }
-
-    fn all_understand(&self, version: u16) -> bool {
-        self.group.versions.all_understand(version)
     }
 
     fn leads(&self) -> bool {

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_config::Config;
-use kv_listeners::resp;
+use kv_listeners::api::{NodeApi, Run};
+use kv_listeners::{http, resp};
 use kv_node::error::NodeError;
 use kv_node::storage::volume::Volume;
 use raft_core::core::NodeId;
@@ -30,7 +31,7 @@ impl Embedded {
         start_on(Volume::REAL, config, NodeId(id), Options::default()).map(Embedded)
     }
 
-    /// The node, whose `Backend` methods report its status and metrics.
+    /// The node, whose [`Node::api`] reports its status and metrics.
     pub fn node(&self) -> &Arc<Node> {
         &self.0.node
     }
@@ -42,6 +43,33 @@ impl Embedded {
     /// The address cannot be bound.
     pub fn listen(node: &Node, address: SocketAddr, config: resp::Config) -> io::Result<resp::Server> {
         resp::Server::open(address, config, Arc::clone(&node.api), &node.metrics)
+    }
+
+    /// As [`Embedded::listen`]. The commands of the listener pass through what `wrap` makes of the
+    /// node's own [`Run`], so that a test can count them or let them fail.
+    ///
+    /// # Errors
+    /// The address cannot be bound.
+    pub fn listen_through(
+        node: &Node,
+        address: SocketAddr,
+        config: resp::Config,
+        wrap: impl FnOnce(Box<dyn Run>) -> Box<dyn Run>,
+    ) -> io::Result<resp::Server> {
+        let api = NodeApi::new(wrap(Box::new(node.calls.clone())), Box::new(node.calls.clone()));
+        resp::Server::open(address, config, api, &node.metrics)
+    }
+
+    /// Opens an HTTP listener for a node that has none.
+    ///
+    /// # Errors
+    /// The address cannot be bound.
+    pub fn listen_for_http(
+        node: &Node,
+        address: SocketAddr,
+        config: http::Config,
+    ) -> io::Result<http::Server> {
+        http::Server::open(address, config, Arc::clone(&node.api), &node.metrics)
     }
 
     /// Stops the node, without waiting for its clients or for a successor.

@@ -30,7 +30,7 @@ pub(crate) type Load = Box<dyn FnOnce(&NodeApi, &Lifecycle) -> Result<(), String
 /// Runs `load` on a fiber of its own.
 pub(super) fn spawn(node: Arc<Node>, load: Load, events: Sender<Event>) {
     let run = move || {
-        while !node.group.is_stopping() && (node.reporter.readiness().is_err() || !node.api().has_types()) {
+        while !node.group.is_stopping() && node.reporter.readiness().is_err() {
             time::sleep(POLL);
         }
         if node.group.is_stopping() {

@@ -29,9 +29,8 @@ mod startup;
 mod supervisor;
 
 #[cfg(feature = "sim")]
-pub(crate) mod embedded;
+pub mod embedded;
 #[cfg(feature = "sim")]
-#[doc(hidden)]
 pub mod sim;
 
 #[cfg(test)]
@@ -148,6 +147,8 @@ pub struct Node {
     rdb_file: Option<Arc<RdbFile>>,
     consistency: Arc<ConsistencyCheck>,
     api: Arc<NodeApi>,
+    #[cfg(feature = "sim")]
+    calls: Api,
     host: Arc<NodeHost>,
     raft: LateRaftService,
     change_source: ChangeSource,
@@ -332,7 +333,7 @@ impl Node {
             topology: Arc::clone(&topology),
             asked: Default::default(),
         };
-        let api = Box::new(Api {
+        let calls = Api {
             config: Arc::clone(&config),
             cross_slot: Arc::clone(&cross_slot),
             peers: Arc::clone(&peers),
@@ -346,8 +347,6 @@ impl Node {
             reads,
             barrier: Arc::clone(&barrier),
             dispatcher: Arc::clone(&dispatcher),
-            scanner: Arc::clone(&scanner),
-            clerks: Arc::clone(&clerks),
             auth: Arc::clone(&auth),
             topology: Arc::clone(&topology),
             resharder: Arc::clone(&resharder),
@@ -357,7 +356,7 @@ impl Node {
             feed: Arc::new(feed),
             stored_settings,
             lifecycle: Arc::clone(&lifecycle),
-        });
+        };
         let service = KvService {
             config: Arc::clone(&config),
             clerk_metrics: Arc::clone(&clerk_metrics),
@@ -432,7 +431,9 @@ impl Node {
             lifecycle,
             rdb_file,
             consistency,
-            api: NodeApi::new(api.clone(), Some(api)),
+            api: NodeApi::new(Box::new(calls.clone()), Box::new(calls.clone())),
+            #[cfg(feature = "sim")]
+            calls,
             host,
             raft,
             change_source,
@@ -476,7 +477,8 @@ impl Node {
         self.in_flight.stop();
     }
 
-    pub(crate) fn api(&self) -> &NodeApi {
+    /// The node as its listeners see it.
+    pub fn api(&self) -> &NodeApi {
         &self.api
     }
 }

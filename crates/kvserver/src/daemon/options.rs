@@ -12,7 +12,7 @@ pub struct Options {
     /// A node without data waits until it is made a member of a cluster that exists, instead of
     /// founding one.
     pub joins: bool,
-    /// Vote at once if the node has no data, see [`VOTE_FLAG`](crate::node::VOTE_FLAG).
+    /// Vote at once if the node has no data, see [`VOTE_FLAG`](kv_node::members::VOTE_FLAG).
     pub votes_without_data: bool,
     /// The only occasion on which `votes_without_data` acts.
     pub occasion: Option<Occasion>,

@@ -27,7 +27,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The directory of a stopped node, read and locked. Dropping it changes nothing.
 pub struct Recovery {
-    directory: Recoverable<KvMachine, Volume>,
+    pub(super) directory: Recoverable<KvMachine, Volume>,
     conf: Conf,
     config: Config,
     ignores_members: bool,

@@ -105,6 +105,18 @@ pub fn state_hashes(node: &Node) -> Vec<(u64, u64)> {
     node.group.store.newest_hashes()
 }
 
+/// Returns a node's applied index, and the hash of its state there.
+pub fn state(node: &Node) -> (u64, u64) {
+    let summary = node.group.store.summary();
+    (summary.applied_index, summary.state_hash)
+}
+
+/// Returns the same as [`state`] for a data directory whose log was applied again.
+pub fn recovered_state(recovery: &Recovery) -> (u64, u64) {
+    let summary = recovery.directory.machine.summary();
+    (summary.applied_index, summary.state_hash)
+}
+
 /// Returns a node's applied index, and whether its shard executes commands for `slot` at that
 /// index. A cluster that is no shard serves no slot.
 pub fn serves(node: &Node, slot: u16) -> (u64, bool) {

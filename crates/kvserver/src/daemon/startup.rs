@@ -238,7 +238,7 @@ fn open_resp(
         keepalive: Some(settings.keepalive_ms).filter(|time| !time.is_zero()),
         max_client_backlog_bytes: settings.max_client_backlog_bytes,
         max_backlog_bytes: settings.max_backlog_bytes,
-        max_memory: settings.max_memory,
+
         ..resp::Config::default()
     };
 

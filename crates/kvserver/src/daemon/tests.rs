@@ -2,6 +2,7 @@
 //! simulated, unless a test needs real ones.
 
 mod backup;
+mod calls;
 mod clerk;
 mod clerks_in_shards;
 mod clock;
@@ -38,8 +39,8 @@ use kv_client::{Clerk, ClerkConfig};
 use kv_config::{Config, NodeAddresses, Settings};
 use kv_node::error::NodeError;
 use kv_protocol::command::{
-    Call, Command, CommandError, NodeStatus, Outcome, Program, Read, ReadMode, ReadOutcome, Refusal, Request,
-    Response, Role, Session, Write, encode_requests,
+    Call, Command, CommandError, Error, NodeStatus, Outcome, Program, Read, ReadMode, ReadOutcome, Refusal,
+    Request, Response, Role, Session, Write, decode_answers, encode_requests,
 };
 use kv_protocol::wire::proto::{ChangeMemberRequest, ExecuteRequest, KvClient, MemberChange, MemberEntry};
 use raft_core::core::NodeId;
@@ -49,7 +50,6 @@ use tempfile::TempDir;
 use super::options::Options;
 use super::running::Running;
 use super::startup::{start, start_with};
-use crate::command::{Backend, KvError, decode_answers};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -228,17 +228,17 @@ fn get(key: &str) -> Request {
     Request::Read(Read::Get { key: Bytes::copy_from_slice(key.as_bytes()) })
 }
 
-fn value(text: &str) -> Result<Response, KvError> {
+fn value(text: &str) -> Result<Response, Error> {
     Ok(Response::Read(ReadOutcome::Value(Some(Bytes::copy_from_slice(text.as_bytes())))))
 }
 
 #[track_caller]
-fn execute(node: &super::Node, batch: Vec<Request>) -> Vec<Result<Response, KvError>> {
+fn execute(node: &super::Node, batch: Vec<Request>) -> Vec<Result<Response, Error>> {
     node.execute(batch, time::now() + TIMEOUT)
 }
 
 #[track_caller]
-fn execute_one(node: &super::Node, request: Request) -> Result<Response, KvError> {
+fn execute_one(node: &super::Node, request: Request) -> Result<Response, Error> {
     let mut answers = execute(node, vec![request]);
     assert_eq!(answers.len(), 1);
     answers.remove(0)
@@ -250,7 +250,7 @@ fn a_node_shows_all_members_and_which_of_them_do_not_answer() {
         let mut cluster = Cluster::start(3, &[]);
         cluster.leader();
         cluster.stop(2);
-        let states = cluster.node(1).cluster();
+        let states = cluster.node(1).api().member_states();
         let seen: Vec<(u64, bool)> = states.iter().map(|state| (state.id, state.pid > 0)).collect();
         assert_eq!(seen, [(1, true), (0, true), (2, false)]);
         assert!(!states[2].note.is_empty());

@@ -23,14 +23,12 @@ use kv_drop_in::home::Home;
 use kv_drop_in::load::Start;
 use kv_drop_in::plan::{self, Defaults, Plan};
 use kv_drop_in::process::{self, PidFile};
-use kv_drop_in::syntax::{Directive, Reader};
+use kv_drop_in::syntax::{self, Directive, Reader};
 use kv_node::storage::ledger::Ledger;
 use kv_protocol::command::since::COMPATIBLE_REDIS;
 use kv_transfer::terminal::say;
 
 use crate::daemon::{Loading, Options, Starting, run_process};
-
-pub use kv_drop_in::{cli, syntax};
 
 const HELP: &str = "\
 One durable node of Moon, with the flags and the configuration file of Redis.

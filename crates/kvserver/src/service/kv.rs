@@ -32,7 +32,7 @@ use kv_store::redis::Route;
 
 /// Serves the services of `kv.proto` for a node.
 #[derive(Clone)]
-pub struct KvService {
+pub(crate) struct KvService {
     pub(crate) config: Arc<Config>,
     pub(crate) clerk_metrics: Arc<ClerkMetrics>,
     pub(crate) cross_slot: Arc<CrossSlotCounters>,

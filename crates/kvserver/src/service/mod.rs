@@ -17,9 +17,9 @@ pub(crate) mod shards;
 
 use std::time::Duration;
 
-pub use kv_protocol::wire::proto;
+use kv_protocol::wire::proto;
 
-pub use kv::KvService;
+pub(crate) use kv::KvService;
 pub(crate) use server::options;
 
 /// Time for a call whose caller gave no deadline.

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kvserver::command::{Command as Change, Write};
-use kvserver::store::KvMachine;
+use kv_protocol::command::{Command as Change, Write};
+use kv_store::machine::KvMachine;
 use raft_core::snapshot::{SnapshotStore, SnapshotStoreConfig};
 use raft_core::wal::RealDisk;
 

@@ -4,8 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use fiber_rpc::{CallContext, Server, Status};
 use fiber_runtime::Runtime;
-use kvserver::command::{CommandError, Outcome, Request, Response, Write, decode_requests, encode_answers};
-use kvserver::service::proto::{
+use kv_protocol::command::{
+    CommandError, Outcome, Request, Response, Write, decode_requests, encode_answers,
+};
+use kv_protocol::wire::proto::{
     ExecuteRequest, ExecuteResponse, Kv, KvServer, StatusRequest, StatusResponse,
 };
 

@@ -117,7 +117,7 @@ fn a_password_without_a_secret_gets_a_warning() {
 #[test]
 fn each_conf_file_for_several_nodes_has_its_own_secret() {
     let secret = || {
-        let reference = kvserver::config::reference_for(3);
+        let reference = kv_config::reference_for(3);
         reference.lines().find_map(|line| line.strip_prefix("cluster_secret=")).unwrap().to_owned()
     };
     assert!(secret().len() == 64 && secret() != secret());

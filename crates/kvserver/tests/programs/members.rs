@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvserver::clerk::{BlockingClerk, ClerkConfig};
+use kv_client::{BlockingClerk, ClerkConfig};
 
 use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use kvserver::config::local_cluster;
-use kvserver::internal::Config;
+use kv_config::Config;
+use kv_config::local_cluster;
 
 use super::shards::{ask, fixture_at, own_host};
 use super::*;

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kv_config::settings::{KEYS, Key};
 use kv_store::redis::spec::MISSING;
-use kvserver::config::settings::{KEYS, Key};
 
 use super::*;
 

@@ -1,31 +1,51 @@
-//! The HTTP listener, over raw sockets, in front of a backend in memory.
+//! The HTTP listener, over raw sockets.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::sync::atomic::Ordering;
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::support::{InMemory, TIMEOUT};
-use kvserver::http::Config;
+use kv_listeners::http::Config;
 
-fn connect(node: &InMemory) -> TcpStream {
-    let stream = TcpStream::connect(node.http).unwrap();
+use crate::support::{Node, TIMEOUT};
+
+/// A node with the address of its HTTP listener.
+struct Site {
+    node: Node,
+    http: SocketAddr,
+}
+
+impl Site {
+    fn start() -> Site {
+        Site::with(Config::default())
+    }
+
+    fn with(config: Config) -> Site {
+        Site::of(Node::start(), config)
+    }
+
+    fn of(mut node: Node, config: Config) -> Site {
+        Site { http: node.serve_http(config), node }
+    }
+}
+
+fn connect(site: &Site) -> TcpStream {
+    let stream = TcpStream::connect(site.http).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream
 }
 
 /// Sends `bytes` and reads to the end.
-fn talk(node: &InMemory, bytes: &[u8]) -> String {
-    let mut stream = connect(node);
+fn talk(site: &Site, bytes: &[u8]) -> String {
+    let mut stream = connect(site);
     stream.write_all(bytes).unwrap();
     let mut text = String::new();
     stream.read_to_string(&mut text).unwrap();
     text
 }
 
-fn get(node: &InMemory, path: &str) -> (u16, String) {
+fn get(site: &Site, path: &str) -> (u16, String) {
     let text =
-        talk(node, format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n").as_bytes());
+        talk(site, format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n").as_bytes());
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
     (status(head), body.to_owned())
 }
@@ -38,39 +58,39 @@ fn status(text: &str) -> u16 {
 
 #[test]
 fn the_node_serves_all_files_of_the_dashboard() {
-    let node = InMemory::start();
+    let site = Site::start();
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../kv-listeners/src/http/dashboard");
     for file in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
         let path = format!("/dashboard/{}", file.file_name().display()).replace("dashboard/index.html", "");
-        assert_eq!(get(&node, &path), (200, std::fs::read_to_string(file.path()).unwrap()), "{path}");
+        assert_eq!(get(&site, &path), (200, std::fs::read_to_string(file.path()).unwrap()), "{path}");
     }
-    let (status, states) = get(&node, "/cluster");
+    let (status, states) = get(&site, "/cluster");
     assert_eq!(status, 200);
     assert!(states.starts_with("[{\"id\":"), "{states}");
 }
 
 #[test]
 fn pages_are_served() {
-    let node = InMemory::start();
-    node.client().call("SET a 1");
-    assert_eq!(get(&node, "/livez"), (200, "ok\n".into()));
-    assert_eq!(get(&node, "/readyz?verbose"), (200, "ok\n".into()));
-    let (code, json) = get(&node, "/status");
+    let site = Site::start();
+    site.node.client().call("SET a 1");
+    assert_eq!(get(&site, "/livez"), (200, "ok\n".into()));
+    assert_eq!(get(&site, "/readyz?verbose"), (200, "ok\n".into()));
+    let (code, json) = get(&site, "/status");
     let json: serde_json::Value = serde_json::from_str(&json).unwrap();
     assert_eq!(
         (code, &json["id"], &json["role"], &json["keys"]),
-        (200, &1.into(), &"follower".into(), &1.into())
+        (200, &0.into(), &"leader".into(), &1.into())
     );
-    assert_eq!(json["members"].as_array().unwrap().len(), 3);
-    let (code, json) = get(&node, "/version");
+    assert_eq!(json["members"].as_array().unwrap().len(), 1);
+    let (code, json) = get(&site, "/version");
     assert!(code == 200 && json.contains("\"version\""), "{json}");
-    let (code, metrics) = get(&node, "/metrics");
+    let (code, metrics) = get(&site, "/metrics");
     assert_eq!(code, 200);
     for line in [
         "kv_requests_total{command=\"set\"} 1",
         "kv_request_duration_seconds_count 1",
         "kv_connections_accepted_total{door=\"resp\"} 1",
-        "raft_term 3",
+        "kv_keys 1",
     ] {
         assert!(metrics.lines().any(|found| found == line), "{line} in {metrics}");
     }
@@ -90,16 +110,16 @@ fn pages_are_served() {
 
 #[test]
 fn a_node_that_is_not_ready_is_still_alive() {
-    let node = InMemory::start();
-    node.backend.leaderless.store(true, Ordering::Relaxed);
-    assert_eq!(get(&node, "/readyz"), (503, "not ready: no leader\n".into()));
-    assert_eq!(get(&node, "/livez").0, 200);
+    let site = Site::of(Node::without_majority(TIMEOUT), Config::default());
+    let (code, reason) = get(&site, "/readyz");
+    assert!(code == 503 && reason.starts_with("not ready: "), "{code} {reason}");
+    assert_eq!(get(&site, "/livez").0, 200);
 }
 
 #[test]
 fn a_connection_serves_one_request_after_the_other() {
-    let node = InMemory::start();
-    let mut stream = connect(&node);
+    let site = Site::start();
+    let mut stream = connect(&site);
     let one = "GET /livez HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\nabc";
     stream.write_all(one.repeat(2).as_bytes()).unwrap();
     stream.write_all(b"HEAD /livez HTTP/1.1\r\nHost: a\r\n\r\nGET /nosuch HTTP/1.0\r\n\r\n").unwrap();
@@ -112,7 +132,7 @@ fn a_connection_serves_one_request_after_the_other() {
 
 #[test]
 fn mistakes_have_their_statuses_and_end_the_connection() {
-    let node = InMemory::start();
+    let site = Site::start();
     let many = "A: b\r\n".repeat(100);
     let long = "a".repeat(9000);
     for (request, expected) in [
@@ -126,35 +146,36 @@ fn mistakes_have_their_statuses_and_end_the_connection() {
         (format!("GET /{long} HTTP/1.1\r\n\r\n"), 431),
         ("GET / HTTP/2.7\r\n\r\n".to_owned(), 505),
     ] {
-        let text = talk(&node, request.as_bytes());
+        let text = talk(&site, request.as_bytes());
         assert_eq!(status(&text), expected, "{request:?}");
         assert!(text.contains("Connection: close"), "{text}");
     }
-    assert!(talk(&node, b"PUT /livez HTTP/1.0\r\n\r\n").contains("Allow: GET, HEAD"));
+    assert!(talk(&site, b"PUT /livez HTTP/1.0\r\n\r\n").contains("Allow: GET, HEAD"));
 }
 
 #[test]
 fn a_slow_head_is_timed_out_and_a_silent_client_is_left() {
     let config = Config { request_timeout: Duration::from_millis(200), ..Config::default() };
-    let node = InMemory::with(Default::default(), config);
-    assert_eq!(status(&talk(&node, b"GET /livez HT")), 408);
+    let site = Site::with(config);
+    assert_eq!(status(&talk(&site, b"GET /livez HT")), 408);
     assert_eq!(
-        status(&talk(&node, b"POST /livez HTTP/1.1\r\nHost: test\r\nContent-Length: 5\r\n\r\nab")),
+        status(&talk(&site, b"POST /livez HTTP/1.1\r\nHost: test\r\nContent-Length: 5\r\n\r\nab")),
         408
     );
+    drop(site);
     // Another node, because this timeout also runs before the first byte of a request.
     let config = Config { idle_timeout: Duration::from_millis(200), ..Config::default() };
-    let node = InMemory::with(Default::default(), config);
-    assert_eq!(talk(&node, b""), "");
+    let site = Site::with(config);
+    assert_eq!(talk(&site, b""), "");
 }
 
 #[test]
 fn the_connection_too_many_is_refused() {
-    let node = InMemory::with(Default::default(), Config { max_connections: 1, ..Config::default() });
-    let mut first = connect(&node);
+    let site = Site::with(Config { max_connections: 1, ..Config::default() });
+    let mut first = connect(&site);
     first.write_all(b"GET /livez HTTP/1.1\r\nHost: test\r\n\r\n").unwrap();
     assert!(first.read(&mut [0; 500]).unwrap() > 0);
     let mut text = String::new();
-    connect(&node).read_to_string(&mut text).unwrap();
+    connect(&site).read_to_string(&mut text).unwrap();
     assert_eq!(status(&text), 503);
 }

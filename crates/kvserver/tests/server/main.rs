@@ -1,13 +1,13 @@
 //! The Redis and HTTP servers of a node over real sockets, one topic a file.
 //!
-//! The tests in `resp_*.rs` talk to a real node. The others have a backend in memory.
+//! Each test talks to a real node in this process.
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail like tests")]
 
-mod backend;
 mod fuzz_corpus;
 mod http;
 mod resp_access;
 mod resp_commands;
+mod resp_failures;
 mod resp_monitor;
 mod resp_tools;
 mod resp_transactions;

@@ -123,7 +123,7 @@ fn commands_behind_a_refused_transaction_work_on_the_database_before_it() {
 
 #[test]
 fn watched_keys_have_a_limit_and_count_once() {
-    let mut config = kvserver::resp::Config::default();
+    let mut config = kv_listeners::resp::Config::default();
     config.limits.request_bytes = 1000;
     let node = Node::with(config);
     let mut client = node.client();

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use crate::support::{Client, Node, Reply, TIMEOUT, request, wait_until};
-use kvserver::resp::{Config, Limits};
+use kv_listeners::resp::{Config, Limits};
 
 /// The batches with writes that the node has given to Raft.
 const BATCHES: &str = "kv_raft_proposals_total";

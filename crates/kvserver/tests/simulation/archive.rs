@@ -9,8 +9,8 @@ use fiber_runtime::time;
 use kv_archive::bucket::{Bucket, Location};
 use kv_archive::listing::Scope;
 use kv_archive::reader::Reader;
-use kvserver::internal::ArchiveStatus;
-use kvserver::internal::sim;
+use kv_node::peers::full_status::ArchiveStatus;
+use kvserver::daemon::sim;
 use tempfile::TempDir;
 
 use crate::client::Value;

@@ -4,8 +4,8 @@ use std::io::Write as _;
 
 use bytes::Bytes;
 use kv_client::Clerk;
-use kvserver::ctl::restore_file;
-use kvserver::internal::sim::Model;
+use kv_transfer::restore::restore_file;
+use kvserver::daemon::sim::Model;
 use tempfile::NamedTempFile;
 
 use crate::archive::date_ms;

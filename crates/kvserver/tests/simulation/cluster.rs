@@ -9,15 +9,15 @@ use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::sim::network;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
+use kv_client::{Clerk, ClerkConfig};
+use kv_config::Config;
+use kv_protocol::command::Role;
 use kv_protocol::wire::WITNESS;
-use kvserver::clerk::{Clerk, ClerkConfig};
-use kvserver::command::Role;
-use kvserver::internal::Config;
-use kvserver::internal::sim::slot;
-use kvserver::node::Options;
-use kvserver::service::proto::{
+use kv_protocol::wire::proto::{
     ChangeMemberRequest, KvShardsClient, MemberChange, MemberEntry, ShardsRequest,
 };
+use kvserver::daemon::Options;
+use kvserver::daemon::sim::slot;
 use serde_json::json;
 
 use crate::archive::Archive;

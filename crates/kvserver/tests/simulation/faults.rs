@@ -9,7 +9,7 @@ use std::time::Duration;
 use fiber_runtime::sim::network;
 use fiber_runtime::sync::{RwLock, Spin};
 use fiber_runtime::time;
-use kvserver::service::proto::MemberChange;
+use kv_protocol::wire::proto::MemberChange;
 use raft_core::sim::Shortage;
 
 use crate::client::Client;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::internal::sim::has_old_pin;
+use kvserver::daemon::sim::has_old_pin;
 
 use crate::cluster::Cluster;
 use crate::simulate::{SETTLE_TIME, within};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::internal::sim::{serves, slot, state_hashes};
+use kvserver::daemon::sim::{serves, slot, state_hashes};
 
 use crate::cluster::Cluster;
 use crate::machine::Machine;

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use fiber_runtime::sim::{Host, random_u64};
 use fiber_runtime::sync::Spin;
-use kvserver::command::{Backend, NodeStatus};
-use kvserver::internal::sim::{self, Process, open_recovery};
-use kvserver::internal::{ArchiveStatus, Config};
-use kvserver::node::{Node, Options};
+use kv_config::Config;
+use kv_node::peers::full_status::ArchiveStatus;
+use kv_protocol::command::NodeStatus;
+use kvserver::daemon::sim::{self, Process, open_recovery};
+use kvserver::daemon::{Node, Options};
 use raft_core::sim::SimDisk;
 
 use crate::client::Client;
@@ -266,7 +267,7 @@ impl Machine {
     }
 
     pub(crate) fn status(&self) -> Option<NodeStatus> {
-        self.node().map(|node| node.status())
+        self.node().map(|node| node.api().status())
     }
 
     pub(crate) fn archive_status(&self) -> Option<ArchiveStatus> {
@@ -275,7 +276,7 @@ impl Machine {
 
     /// What `/readyz` says.
     pub(crate) fn readiness(&self) -> Result<(), String> {
-        let answer = self.ask(Node::ready).unwrap_or(Err("it does not run".to_owned()));
+        let answer = self.ask(|node| node.api().ready()).unwrap_or(Err("it does not run".to_owned()));
         answer.map_err(|reason| format!("{self} is not ready: {reason}"))
     }
 
@@ -304,7 +305,7 @@ impl Machine {
     pub(crate) fn metrics<const N: usize>(&self, names: [&str; N]) -> [f64; N] {
         let scrape = |node: &Node| {
             let mut page = String::new();
-            node.metrics(&mut page);
+            node.api().metrics(&mut page);
             page
         };
         let page = self.ask(scrape).expect("the node runs");

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use fiber_runtime::sim::Host;
 use fiber_runtime::time;
-use kvserver::internal::sim::{Work, set_pace};
+use kvserver::daemon::sim::{Work, set_pace};
 
 use crate::machine::Machine;
 use crate::trace;

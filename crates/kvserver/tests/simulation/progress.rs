@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::command::Role;
+use kv_protocol::command::Role;
 
 use crate::client::{Client, Silence};
 use crate::draw::one_in;

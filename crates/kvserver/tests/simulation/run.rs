@@ -9,7 +9,7 @@ use std::time::Duration;
 use fiber_runtime::sim::{network, random_u64};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-use kvserver::internal::sim::shrink_limits;
+use kvserver::daemon::sim::shrink_limits;
 
 use crate::archive::{await_moment, date_ms};
 use crate::cluster::{Cluster, Layout};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fiber_runtime::sim::{Sim, network};
 use fiber_runtime::sync::channel::{Sender, bounded};
 use fiber_runtime::{JoinError, scope, spawn, time};
-use kvserver::internal::Settings;
+use kv_config::Settings;
 
 use crate::trace::{self, Trace};
 
@@ -34,7 +34,7 @@ pub(crate) fn simulate_in(sim: Sim, body: impl FnOnce() + Send) -> Trace {
         // The watchdog ends a long run.
         let sim =
             sim.step_limit(u64::MAX).stall_limit(STALL_LIMIT).stack_size(Settings::default().stack_bytes);
-        kvserver::internal::sim::shrink_limits(0);
+        kvserver::daemon::sim::shrink_limits(0);
         sim.run(|| {
             trace::start_clock();
             network::set_latency(Duration::ZERO..=Duration::ZERO);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::internal::sim::{serves, slot};
+use kvserver::daemon::sim::{serves, slot};
 
 use crate::client::{Client, Value};
 use crate::cluster::Cluster;

@@ -11,7 +11,7 @@ use kv_node::traces::{Traces, names};
 use kv_process::metrics::Sample;
 use kv_protocol::command::{Error, Program, ReadMode, Reply};
 use kv_protocol::turn;
-use kv_store::legacy;
+
 use kv_store::redis::{self, Spec};
 
 use super::plan::Planned;
@@ -232,37 +232,20 @@ impl ClientConnection<'_> {
         let options = self.options(deadline, mode);
         if let Some(local) = &mut self.session.local_reads
             && self.server.access.knew_users()
-            && let Some(answers) = node.cluster().and_then(|it| it.read_local(programs, local, options))
+            && let Some(answers) = node.read_local(programs, local, options)
         {
             return answers.into();
         }
         self.session.note_leaders_reply();
-        if node.takes_programs() {
-            node.run(programs, &options, self.port)
-        } else {
-            self.run_legacy(programs, &options).into()
-        }
-    }
-
-    #[cold]
-    fn run_legacy(&self, programs: &[Program], options: &RequestOptions) -> Vec<Answer> {
-        let node = &*self.server.node;
-        legacy::run(
-            programs,
-            |batch| node.execute(batch, *options),
-            |from, limit| node.scan(from, limit, *options),
-            |programs| node.run(programs, options, self.port).into_vec(),
-        )
+        node.run(programs, &options, self.port)
     }
 
     pub(super) fn options(&self, deadline: Instant, mode: ReadMode) -> RequestOptions {
         let mut options = self.server.node.options(deadline, REPLY_BYTES, mode);
         options.origin.client = self.connection.id;
         options.may_share = true;
-        if self.session.tracking.as_ref().is_some_and(|it| it.no_loop)
-            && let Some(cluster) = self.server.node.cluster()
-        {
-            options.origin.author = cluster.store().receipts.author(self.connection.id);
+        if self.session.tracking.as_ref().is_some_and(|it| it.no_loop) {
+            options.origin.author = self.server.node.store().receipts.author(self.connection.id);
         }
         options
     }
@@ -311,13 +294,11 @@ impl ClientConnection<'_> {
         }
         let mut has_errors = false;
         let mut has_parts = false;
-        for (program, answer) in programs.iter().zip(&mut *answers) {
+        for answer in &*answers {
             match answer {
-                Ok(reply @ Reply::Array(_)) => {
-                    legacy::restore_types(program, reply);
-                    has_parts = true;
+                Ok(Reply::Array(_) | Reply::Set(_) | Reply::Map(_) | Reply::Pairs(_) | Reply::Table(_)) => {
+                    has_parts = true
                 }
-                Ok(Reply::Set(_) | Reply::Map(_) | Reply::Pairs(_) | Reply::Table(_)) => has_parts = true,
                 Ok(_) => {}
                 Err(_) => has_errors = true,
             }

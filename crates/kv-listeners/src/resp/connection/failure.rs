@@ -91,13 +91,12 @@ impl ClientConnection<'_> {
     }
 
     fn unreached_slots(&self) -> Slots {
-        let cluster = self.server.node.cluster().filter(|_| self.port == Port::Plain);
-        cluster.map(|it| it.unreached_slots()).unwrap_or_default()
+        if self.port == Port::Plain { self.server.node.unreached_slots() } else { Slots::default() }
     }
 
     /// Whether the client has closed its connection during a wait that began at `since`.
     pub(super) fn has_left_since(&self, since: Instant) -> bool {
-        self.server.node.cluster().is_some_and(|it| it.has_client_left(self.connection.id, since))
+        self.server.node.has_client_left(self.connection.id, since)
     }
 
     /// Counts the error of a request, and returns its line.

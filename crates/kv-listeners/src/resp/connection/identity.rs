@@ -43,7 +43,7 @@ impl ClientConnection<'_> {
     /// Whether this is the cluster port of a node that does not lead.
     #[inline]
     pub(super) fn is_cluster_replica(&self) -> bool {
-        self.identity == Some(PortKind::Cluster) && self.server.node.cluster().is_some_and(|it| !it.leads())
+        self.identity == Some(PortKind::Cluster) && !self.server.node.leads()
     }
 
     /// Returns the `MOVED` from which a client learns of its master. Without one, the request is

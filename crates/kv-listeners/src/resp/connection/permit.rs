@@ -20,6 +20,7 @@ use crate::resp::{access, local, reply};
 /// What a connection has seen of the node when it has last followed the users.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct UsersView {
+    /// `Access::user_changes`, or `None` before the first batch of the connection.
     changes: Option<u64>,
     is_current: bool,
 }
@@ -30,16 +31,16 @@ impl ClientConnection<'_> {
     #[inline(always)]
     pub(super) fn follow_users(&mut self) -> Result<(), Disconnected> {
         let is_current = self.server.node.knows_users();
-        let view = UsersView { changes: self.server.access.user_changes(), is_current };
+        let view = UsersView { changes: Some(self.server.access.user_changes()), is_current };
         let former = std::mem::replace(&mut self.users_view, view);
         self.has_newest_users = is_current;
-        if former == view && is_current && view.changes.is_some() { Ok(()) } else { self.follow_own_user() }
+        if former == view && is_current { Ok(()) } else { self.follow_own_user() }
     }
 
     /// Follows the users if they have changed. Returns whether the client may have lost a right.
     #[inline(never)]
     pub(super) fn follow_changes(&mut self) -> Result<bool, Disconnected> {
-        if self.users_view.changes.is_some() && self.users_view.changes == self.server.access.user_changes() {
+        if self.users_view.changes == Some(self.server.access.user_changes()) {
             return Ok(false);
         }
         let earlier = self.session.login.clone();
@@ -148,7 +149,7 @@ impl ClientConnection<'_> {
             None => None,
             // It is refused either way, so it may as well wait for the true reason.
             Some(deadline) if self.is_stranger() => access.users_for_login(deadline).ok(),
-            _ if self.server.node.cluster().is_some_and(|it| !it.reaches_leader()) => None,
+            _ if !self.server.node.reaches_leader() => None,
             Some(deadline) => access.newest_users(deadline).ok(),
         };
         match users {
@@ -182,7 +183,7 @@ impl ClientConnection<'_> {
     fn check_ping(&self) -> Result<(), String> {
         let is_exempt = self.session.is_in_transaction()
             || self.server.ports.kind(self.connection.local.port()) == PortKind::Sentinel;
-        if is_exempt || !self.server.node.cluster().is_some_and(|it| it.is_starting()) {
+        if is_exempt || !self.server.node.is_starting() {
             return Ok(());
         }
         // A probe that does its job is no failed request, so no metric counts it.
@@ -224,7 +225,7 @@ impl ClientConnection<'_> {
     #[inline(always)]
     fn busy_script(&self) -> Option<bool> {
         let threshold = Some(self.server.settings.get(Setting::BusyThreshold) as u64).filter(|it| *it > 0)?;
-        self.server.node.cluster()?.slow_script(Duration::from_millis(threshold))
+        self.server.node.slow_script(Duration::from_millis(threshold))
     }
 
     /// Whether a request must be judged by the users of the cluster, and not by those of a node
@@ -233,7 +234,7 @@ impl ClientConnection<'_> {
     fn needs_newest_users(&self, spec: &Spec) -> bool {
         // Without a leader, a node that has known the users goes on with them.
         let may_be_outdated = || {
-            let has_leader = self.server.node.cluster().is_some_and(|it| it.reaches_leader());
+            let has_leader = self.server.node.reaches_leader();
             !self.knew_users || (!self.has_newest_users && has_leader)
         };
         match spec.run {
@@ -251,7 +252,7 @@ impl ClientConnection<'_> {
             }
             // Nothing but this node's own state can answer it, and that is as old as its users.
             Run::Read(_) if self.session.local_reads.is_some() && self.knew_users => {
-                self.server.node.cluster().is_none_or(|it| it.reaches_leader())
+                self.server.node.reaches_leader()
             }
             _ => true,
         }

@@ -158,8 +158,13 @@ impl ClientConnection<'_> {
     fn note_keys(&self, spec: &Spec, batch: &Batch, request: usize) {
         let words = batch.request(request);
         let has_one_key = spec.has(MULTI_SHARD) && words.len() == 2;
-        if !has_one_key && let Some(cluster) = self.server.node.cluster() {
-            cluster.cross_slot().note_command(spec, self.session.database, words, self.port == Port::Plain);
+        if !has_one_key {
+            self.server.node.cross_slot().note_command(
+                spec,
+                self.session.database,
+                words,
+                self.port == Port::Plain,
+            );
         }
     }
 
@@ -314,9 +319,7 @@ impl ClientConnection<'_> {
     }
 
     pub(super) fn note_cross_slot(&self, program: &Program) {
-        if let Some(cross_slot) = self.server.node.cluster().map(|it| it.cross_slot()) {
-            cross_slot.note_program(program, self.port == Port::Plain);
-        }
+        self.server.node.cross_slot().note_program(program, self.port == Port::Plain);
     }
 
     /// Shows a command to the clients that run `MONITOR`. If this client is one of them, it gets

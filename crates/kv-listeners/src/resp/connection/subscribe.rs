@@ -59,7 +59,7 @@ impl ClientConnection<'_> {
         let server = self.server;
         let text = |error: &_| self.moved(words, error).unwrap_or_else(|| reply::error_text(error));
         server.registrar.check_forwarding().map_err(|error| text(&error))?;
-        server.node.cluster().map_or(Ok(()), |it| it.check_loaded()).map_err(|error| text(&error))?;
+        server.node.check_loaded().map_err(|error| text(&error))?;
         server.delivery.await_current_log()?;
         loop {
             let indices = server.registrar.in_all_shards(deadline, |registration, deadline| {

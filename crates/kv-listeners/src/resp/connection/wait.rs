@@ -137,9 +137,7 @@ impl ClientConnection<'_> {
             Some(_) => self.admit(&[program()], time::recent()).map(drop),
             None => Ok(()),
         };
-        if let Err(error) =
-            admitted.and_then(|()| self.server.node.cluster().map_or(Ok(()), |it| it.check_loaded()))
-        {
+        if let Err(error) = admitted.and_then(|()| self.server.node.check_loaded()) {
             self.note_answer(&program(), Some(&error));
             self.output.error(&self.error_line(words, &error));
             return Ok(());
@@ -294,7 +292,7 @@ impl ClientConnection<'_> {
     /// After a freeze of the node, lets a close arrive that waits behind the input just read.
     #[inline(never)]
     pub(super) fn read_on_after_freeze(&mut self) {
-        let was_frozen = self.server.node.cluster().is_some_and(|it| it.was_frozen());
+        let was_frozen = self.server.node.was_frozen();
         if was_frozen && !self.is_stranger() {
             self.read_up_to_close(self.buffer.len(), self.server.budget.batch_bytes(PILED_UP_BYTES));
         }

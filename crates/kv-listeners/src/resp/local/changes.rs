@@ -62,15 +62,14 @@ impl<'a> Reading<'a> {
                 Cursor::parse(text).ok_or("BADCURSOR this is no cursor. CHANGES $ returns that of now")?,
             ),
         };
-        let cluster = server.node.require_cluster().map_err(|error| error_text(&error))?;
-        let feed = cluster.change_feed();
+        let feed = server.node.change_feed();
         feed.check_version().map_err(|error| error_text(&error))?;
         let deadline = time::now() + server.timeouts.request();
         let cursor = match given {
             Some(cursor) => cursor,
             None => {
                 // From this entry on all nodes keep the whole history, also when they replay it.
-                if cluster.store().view().setting(READERS_SETTING).is_none() {
+                if server.node.store().view().setting(READERS_SETTING).is_none() {
                     let kept = server.node.keep_settings(&[(READERS_SETTING, 1)], deadline);
                     kept.map_err(|error| error_text(&error))?;
                 }

@@ -121,9 +121,8 @@ pub(super) fn read_only(context: &mut Context<'_>, words: Arguments<'_>) {
 }
 
 pub(super) fn select(context: &mut Context<'_>, words: Arguments<'_>) {
-    let databases = if context.server.node.takes_programs() { DATABASES } else { 1 };
     match super::integer(words.get(1)) {
-        Ok(number) if (0..databases.into()).contains(&number) => {
+        Ok(number) if (0..DATABASES.into()).contains(&number) => {
             context.session.database = number as u8;
             context.out.ok();
         }
@@ -174,7 +173,7 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     let has_role = !context.is_sentinel();
     let out = &mut *context.out;
     out.map(6 + usize::from(has_role), version);
-    let name = context.server.node.settings().map_or("moon", |it| &it.hello_server);
+    let name = context.server.node.settings().hello_server.as_str();
     for (key, value) in [("server", name), ("version", COMPATIBLE_REDIS)] {
         out.bulk(key.as_bytes());
         out.bulk(value.as_bytes());

@@ -56,7 +56,7 @@ fn count_disks(context: &mut Context<'_>, words: Arguments<'_>) -> Result<[usize
     let wanted = super::integer(words.get(2)).ok().and_then(|wanted| usize::try_from(wanted).ok());
     let wanted = wanted.ok_or("ERR value is out of range, must be positive")?;
     let timeout = timeout(words.get(3))?;
-    if context.server.node.settings().is_some_and(|settings| settings.sync == SyncMode::Full) {
+    if context.server.node.settings().sync == SyncMode::Full {
         return Ok([1, await_replicas(context, wanted, timeout)]);
     }
     match local {
@@ -90,12 +90,11 @@ fn await_replicas(context: &mut Context<'_>, wanted: usize, timeout: Option<Dura
     if count >= wanted || !is_of_one_shard || context.session.is_in_exec {
         return count;
     }
-    let Some(cluster) = server.node.cluster() else { return count };
     let Ok(deadline) = context.session.pipeline.deadline(&server.timeouts) else { return count };
     let end = timeout.and_then(|it| time::now().checked_add(it)).map_or(deadline, |end| end.min(deadline));
-    let index = cluster.shown_index();
+    let index = server.node.shown_index();
     loop {
-        count = count.max(cluster.members_with(index).saturating_sub(1));
+        count = count.max(server.node.members_with(index).saturating_sub(1));
         if count >= wanted || time::now() >= end {
             context.session.pipeline.renew();
             return count;
@@ -106,7 +105,7 @@ fn await_replicas(context: &mut Context<'_>, wanted: usize, timeout: Option<Dura
 
 pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arguments<'_>) {
     let needs_map = !matches!(subcommand, Cluster::KeySlot);
-    if needs_map && context.server.node.cluster().is_some_and(|it| it.lacks_slot_map()) {
+    if needs_map && context.server.node.lacks_slot_map() {
         // The node would describe its own shard as the whole cluster. Clients ask another node.
         return match subcommand {
             Cluster::Slots => context.out.array(0),
@@ -268,8 +267,7 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
     };
     let answer = context.ask_cluster(|server, deadline| {
         loop {
-            let answer =
-                server.node.require_cluster()?.run_in(shard, Program::Single(call.clone()), deadline);
+            let answer = server.node.run_in(shard, Program::Single(call.clone()), deadline);
             match Redirect::of(&answer).map(|redirect| redirect.owner) {
                 Some(Some(_)) if !is_plain => {
                     break Ok(Reply::Array(vec![Reply::Integer(0), Reply::Array(Vec::new())]));
@@ -328,7 +326,7 @@ pub(in crate::resp) fn moved(
             leader
         }
         Error::NotExecuted { reason: Refusal::NoLeader, .. } => {
-            let outside = server.node.cluster()?.outside()?;
+            let outside = server.node.outside()?;
             return Some(format!("{}: {outside}", error_text(error)));
         }
         _ => return None,

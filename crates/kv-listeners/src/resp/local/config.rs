@@ -69,13 +69,13 @@ fn all(context: &Context<'_>, mut is_asked: impl FnMut(&str) -> bool) -> Vec<(&'
     let percentiles = || latencies.percentiles.lock(|all| Vec::from_iter(all.iter().map(f64::to_string)));
     let save_points = || rdb_file.as_ref().map(|file| file.save_points.lock(|points| points.to_string()));
     let own: [(&str, &dyn Fn() -> String); _] = [
-        (DEFRAGMENTATION, &|| yes_if(node.cluster().is_some_and(|it| it.memory().defragmenter.is_enabled()))),
+        (DEFRAGMENTATION, &|| yes_if(node.memory().defragmenter.is_enabled())),
         (TRACKING, &|| yes_if(latencies.is_tracking.load(Ordering::Relaxed))),
         (PERCENTILES, &|| percentiles().join(" ")),
         (SAVE, &|| save_points().unwrap_or_default()),
         ("appendonly", &|| yes_if(server.lifecycle.is_append_only())),
         ("appendfsync", &|| "always".into()),
-        (MEMORY, &|| server.max_memory().to_string()),
+        (MEMORY, &|| server.node.memory().limit().to_string()),
         (POLICY_SETTING, &|| server.policy().into()),
         (CHANNELS_SETTING, &|| {
             Stored { name: CHANNELS_SETTING, value: stored(CHANNELS_SETTING) }.to_string()
@@ -112,7 +112,7 @@ fn files(server: &ServerState) -> Vec<(&'static str, String)> {
     if let Some((directory, name)) = path.as_ref().and_then(|path| path.parent().zip(path.file_name())) {
         files.extend([("dir", directory.display().to_string()), ("dbfilename", name.display().to_string())]);
     }
-    let socket = server.node.settings().and_then(|settings| settings.unix_socket.as_ref());
+    let socket = server.node.settings().unix_socket.as_ref();
     files.extend(socket.map(|path| ("unixsocket", path.display().to_string())));
     files
 }
@@ -120,8 +120,10 @@ fn files(server: &ServerState) -> Vec<(&'static str, String)> {
 /// Waits until a node that starts has applied the settings that are kept with the data.
 pub(super) fn await_settings(context: &mut Context<'_>) -> Result<(), String> {
     let server = context.server;
-    let Some(cluster) = server.node.cluster().filter(|_| !server.access.knew_users()) else { return Ok(()) };
-    let applied = context.ask_cluster(|_, deadline| cluster.state_now(deadline).map(drop));
+    if server.access.knew_users() {
+        return Ok(());
+    }
+    let applied = context.ask_cluster(|_, deadline| server.node.state_now(deadline).map(drop));
     applied.map_err(|_| reply::error_text(&Error::refused(Refusal::Starting)))
 }
 
@@ -183,7 +185,7 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
                 is_tracking = Some(yes_or_no(value).map_err(failed)?);
                 None
             }
-            None if *name == DEFRAGMENTATION && context.server.node.cluster().is_some() => {
+            None if *name == DEFRAGMENTATION => {
                 defragments = Some(yes_or_no(value).map_err(failed)?);
                 None
             }
@@ -196,7 +198,7 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
                 percentiles = Some(percents(value).map_err(failed)?);
                 None
             }
-            None => read(context.server, name, present, value).map_err(failed)?,
+            None => read(name, present, value).map_err(failed)?,
             Some(range) => Some(integer(value).ok().filter(|it| range.contains(it)).ok_or_else(|| {
                 failed(&format!("argument must be between {} and {} inclusive", range.start(), range.end()))
             })?),
@@ -209,8 +211,8 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
     if let (Some(file), Some(new)) = (&context.server.rdb_file, save_points) {
         file.save_points.lock(|own| *own = new);
     }
-    if let (Some(cluster), Some(is_enabled)) = (context.server.node.cluster(), defragments) {
-        cluster.memory().defragmenter.set_enabled(is_enabled);
+    if let Some(is_enabled) = defragments {
+        context.server.node.memory().defragmenter.set_enabled(is_enabled);
     }
     let latencies = &context.server.statistics.latencies;
     is_tracking.into_iter().for_each(|is_on| latencies.is_tracking.store(is_on, Ordering::Relaxed));
@@ -231,7 +233,7 @@ fn keep(context: &mut Context<'_>, changes: Vec<(&str, i64)>) -> Result<(), Erro
         for (name, value) in changes {
             match stored::find(name) {
                 Some((index, _)) => server.change_setting(index, value),
-                None if name == MEMORY => server.node.set_max_memory(value.cast_unsigned()),
+                None if name == MEMORY => server.node.memory().set_own_limit(value.cast_unsigned()),
                 None => {}
             }
         }
@@ -240,9 +242,9 @@ fn keep(context: &mut Context<'_>, changes: Vec<(&str, i64)>) -> Result<(), Erro
 }
 
 /// Reads the new value of a setting. `None` if it cannot be changed, and has this value already.
-fn read(server: &ServerState, name: &str, present: &str, value: &[u8]) -> Result<Option<i64>, &'static str> {
+fn read(name: &str, present: &str, value: &[u8]) -> Result<Option<i64>, &'static str> {
     match name {
-        MEMORY if server.node.max_memory().is_some() => {
+        MEMORY => {
             memory(value).map(|bytes| Some(bytes.cast_signed())).ok_or("argument must be a memory value")
         }
         "dir" | "dbfilename" | "unixsocket" if value != present.as_bytes() => Err(IMMUTABLE),
@@ -251,9 +253,7 @@ fn read(server: &ServerState, name: &str, present: &str, value: &[u8]) -> Result
         {
             Ok(None)
         }
-        POLICY_SETTING | EVENTS_SETTING | CHANNELS_SETTING if !server.node.has_types() => {
-            Err("it needs a newer release on all nodes")
-        }
+
         POLICY_SETTING => {
             let index = POLICY_NAMES.iter().position(|name| value.eq_ignore_ascii_case(name.as_bytes()));
             index.map(|index| Some(index as i64)).ok_or("argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction")

@@ -227,7 +227,7 @@ impl Question {
             return Err(format!("ERR client ID {id} is from another node, or from before a restart"));
         }
         let asks_others = !is_local && (self.filter.ids.is_none() || !foreign.is_empty());
-        if asks_others && server.node.cluster().is_some_and(|it| it.lacks_slot_map()) {
+        if asks_others && server.node.lacks_slot_map() {
             return Err(NO_SLOT_MAP.to_owned());
         }
         let mut answers =

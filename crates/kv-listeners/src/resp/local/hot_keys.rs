@@ -62,11 +62,9 @@ fn reply(
     user: &User,
 ) -> Result<Reply, String> {
     let plan = (subcommand == Subcommand::Start).then(|| parse(server, words)).transpose()?;
-    if let Some(cluster) = server.node.cluster() {
-        cluster.change_feed().check_version().map_err(|error| error_text(&error))?;
-        if cluster.lacks_slot_map() {
-            return Err(NO_SLOT_MAP.to_owned());
-        }
+    server.node.change_feed().check_version().map_err(|error| error_text(&error))?;
+    if server.node.lacks_slot_map() {
+        return Err(NO_SLOT_MAP.to_owned());
     }
     let mut reports = order_all(server, Order::Report)?;
     // A node that was down may have an earlier session.

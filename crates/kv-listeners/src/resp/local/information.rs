@@ -164,7 +164,7 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
         ("used_memory_peak", peak),
         ("total_system_memory", sample.machine_bytes),
         ("used_memory_lua", kv_script::memory_bytes() as u64),
-        ("maxmemory", source.server.max_memory()),
+        ("maxmemory", source.server.node.memory().limit()),
     ] {
         put(name, &bytes);
         put(&[name, "_human"].concat(), &human(bytes));
@@ -190,15 +190,14 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     put("allocator_frag_ratio", &format_args!("{:.2}", active as f64 / allocated.max(1) as f64));
     put("allocator_frag_bytes", &(active - allocated));
     put("mem_allocator", &"mimalloc");
-    let defragments =
-        source.server.node.cluster().is_some_and(|it| it.memory().defragmenter.figures().is_running());
+    let defragments = source.server.node.memory().defragmenter.figures().is_running();
     put("active_defrag_running", &u8::from(defragments));
     put("lazyfree_pending_objects", &kv_values::value::lazily_freed().0);
     put("lazyfreed_objects", &source.server.statistics.totals().lazily_freed);
 }
 
 fn current_budget(server: &ServerState) -> &Budget {
-    server.node.cluster().map_or(&server.budget, |it| it.current_budget())
+    server.node.current_budget()
 }
 
 /// `MEMORY STATS`: figures of `INFO memory` under Redis' names, and the budget.
@@ -239,7 +238,7 @@ fn persistence_section(source: &Source<'_>, put: Put<'_>) {
     let failing = source.server.node.failing_jobs();
     let verdict =
         |jobs: [Job; 2]| if jobs.iter().any(|job| failing.contains_key(job.name())) { "err" } else { "ok" };
-    let loading = source.server.node.cluster().and_then(|it| it.loading());
+    let loading = source.server.node.loading();
     let is_starting = status.role == Role::Starting || source.server.lifecycle.is_loading();
     put("loading", &u8::from(is_starting || loading.is_some()));
     if let Some(Loading { stage, done, total, .. }) = loading {
@@ -289,7 +288,7 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
     put("total_error_replies", &source.server.statistics.errors.all().values().sum::<u64>());
     put("evicted_clients", &source.server.budget.evicted_clients());
     put("budget_refused_commands", &source.server.budget.refused_commands());
-    put("evicted_keys", &source.server.node.cluster().map_or(0, |it| it.memory().evicted_keys()));
+    put("evicted_keys", &source.server.node.memory().evicted_keys());
     for (name, topic) in
         ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"].into_iter().zip(Topic::ALL)
     {
@@ -302,8 +301,7 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
         put(name, &count);
     }
     put("latest_fork_usec", &0);
-    let figures =
-        source.server.node.cluster().map(|it| it.memory().defragmenter.figures()).unwrap_or_default();
+    let figures = source.server.node.memory().defragmenter.figures();
     put("active_defrag_hits", &figures.moves.hits);
     put("active_defrag_misses", &figures.moves.misses);
     put("active_defrag_key_hits", &figures.moves.key_hits);
@@ -341,10 +339,10 @@ fn replication_section(source: &Source<'_>, put: Put<'_>) {
         );
     }
     // The offset is an index of the log, which all members of a cluster share.
-    let cluster = source.server.node.cluster();
-    put("master_replid", &format_args!("{:040x}", cluster.map_or(0, |it| it.cluster_id())));
+
+    put("master_replid", &format_args!("{:040x}", source.server.node.cluster_id()));
     put("master_repl_offset", &offset);
-    let Some(store) = cluster.map(|it| it.store()) else { return };
+    let store = source.server.node.store();
     put("connected_redis_replicas", &store.capture.replicas());
     if let Some(followed) = store.view().source() {
         put("source_address", &followed.address);

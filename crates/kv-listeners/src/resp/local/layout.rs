@@ -71,10 +71,9 @@ impl Layout {
 
     /// One shard of a cluster with shards, without its slots.
     pub(super) fn of(server: &ServerState, connection: &Connection<Client>, id: ShardId) -> Option<Layout> {
-        let cluster = server.node.cluster()?;
-        let routes = cluster.store().routes()?;
-        let own = (routes.own.shard == id).then_some(cluster.id().0);
-        Some(Layout::new(connection, id, cluster.replica_set(&routes, id), own))
+        let routes = server.node.store().routes()?;
+        let own = (routes.own.shard == id).then_some(server.node.id().0);
+        Some(Layout::new(connection, id, server.node.replica_set(&routes, id), own))
     }
 
     fn new(
@@ -100,11 +99,7 @@ impl Layout {
     /// The index that the log of each member has reached. The map lacks it, so the shard is asked.
     pub(super) fn offsets(&self, server: &ServerState) -> Vec<(u64, u64)> {
         match self.own {
-            None => server
-                .node
-                .cluster()
-                .and_then(|it| Some(it.describe(self.id)?.offsets.clone()))
-                .unwrap_or_default(),
+            None => server.node.describe(self.id).map(|it| it.offsets.clone()).unwrap_or_default(),
             Some(_) => server.node.health().members.iter().map(|it| (it.id, it.match_index)).collect(),
         }
     }
@@ -122,7 +117,7 @@ impl Layout {
 /// as the master, to a client that another node has already sent to the new leader.
 fn await_election(server: &ServerState) {
     let deadline = time::now() + ELECTION_WAIT + server.node.round_trip() * 2;
-    while server.node.cluster().is_some_and(|it| !it.reaches_leader()) && time::now() < deadline {
+    while !server.node.reaches_leader() && time::now() < deadline {
         time::sleep(ELECTION_PERIOD);
     }
 }
@@ -134,7 +129,7 @@ fn decided_move(server: &ServerState, routes: &Routes) -> Option<Move> {
         last.filter(|last| last.number == routes.map.finished + 1).cloned()
     };
     decided(&routes.own).or_else(|| {
-        let target = server.node.cluster()?.describe(routes.map.moving.as_ref()?.to)?;
+        let target = server.node.describe(routes.map.moving.as_ref()?.to)?;
         decided(target.ownership.as_ref()?)
     })
 }

@@ -68,11 +68,11 @@ pub(super) fn role(context: &mut Context<'_>) {
     let local = context.connection.local;
     let number = |number: u64| Reply::Integer(number as i64);
     let Role { offset, follows, replicas } = Role::of(server, local);
-    let parts = match (follows, server.node.settings()) {
-        (_, Some(settings)) if server.ports.kind(local.port()) == PortKind::Sentinel => {
-            vec![Reply::text("sentinel"), Reply::Array(vec![Reply::text(&settings.cluster)])]
+    let parts = match follows {
+        _ if server.ports.kind(local.port()) == PortKind::Sentinel => {
+            vec![Reply::text("sentinel"), Reply::Array(vec![Reply::text(&server.node.settings().cluster)])]
         }
-        (Some(Link::Up(Endpoint { host, port, .. })), _) => {
+        Some(Link::Up(Endpoint { host, port, .. })) => {
             vec![
                 Reply::text("slave"),
                 Reply::text(host),
@@ -81,7 +81,7 @@ pub(super) fn role(context: &mut Context<'_>) {
                 number(offset),
             ]
         }
-        (Some(Link::Down), _) => {
+        Some(Link::Down) => {
             vec![
                 Reply::text("slave"),
                 Reply::text("?"),
@@ -90,7 +90,7 @@ pub(super) fn role(context: &mut Context<'_>) {
                 Reply::Integer(-1),
             ]
         }
-        (None, _) => {
+        None => {
             let replica = |(Endpoint { host, port, .. }, offset): (Endpoint, u64)| {
                 Reply::Array([host, port.to_string(), offset.to_string()].map(Reply::text).into())
             };

@@ -16,11 +16,10 @@ use kv_store::redis::Sentinel;
 
 use super::Context;
 use super::layout::{Endpoint, node_name};
-use crate::api::not_replicated;
+
 use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, Version};
 use crate::resp::ports::PortKind;
-use crate::resp::reply::error_text;
 use crate::resp::state::ServerState;
 
 /// What a node knows about its master.
@@ -43,9 +42,7 @@ pub(super) fn sentinel(context: &mut Context<'_>, subcommand: Sentinel, words: A
     let server = context.server;
     let version = context.session.version;
     let out = &mut *context.out;
-    let Some(master) = Master::of(server, context.connection.local) else {
-        return out.error(&error_text(&not_replicated()));
-    };
+    let master = Master::of(server, context.connection.local);
     let is_known = !master.nodes.is_empty() && (words.len() == 2 || words.get(2) == master.name.as_bytes());
     if is_known && subcommand != Sentinel::MyId {
         context.session.as_sentinel_client = Some(server.sentinel_clients.note_question());
@@ -91,7 +88,7 @@ pub(super) fn sentinel(context: &mut Context<'_>, subcommand: Sentinel, words: A
 
 /// Describes the master for `INFO sentinel`.
 pub(super) fn summary(server: &ServerState, local: SocketAddr) -> Option<String> {
-    let Master { name, status, nodes, replicas, .. } = Master::of(server, local)?;
+    let Master { name, status, nodes, replicas, .. } = Master::of(server, local);
     let Endpoint { host, port, .. } = nodes.first()?;
     let state = if status.leader_id.is_some() { "ok" } else { "sdown" };
     Some(format!(
@@ -112,15 +109,14 @@ fn fail_over(server: &ServerState, master: &Master<'_>) -> Result<(), String> {
         target: "kvserver::resp::local::sentinel",
         "SENTINEL FAILOVER transfers the leadership to node {to}"
     );
-    let cluster = server.node.require_cluster().map_err(|error| error_text(&error))?;
-    let moved = cluster.move_leadership(to, time::now() + server.timeouts.request());
+    let moved = server.node.move_leadership(to, time::now() + server.timeouts.request());
     moved.map_err(|reason| format!("ERR cannot transfer the leadership to node {to}: {reason}"))
 }
 
 impl Master<'_> {
-    /// `local` is the address that the client has reached. `None` if the node has no cluster.
-    fn of(server: &ServerState, local: SocketAddr) -> Option<Master<'_>> {
-        let name = &server.node.settings()?.cluster;
+    /// `local` is the address that the client has reached.
+    fn of(server: &ServerState, local: SocketAddr) -> Master<'_> {
+        let name = &server.node.settings().cluster;
         let master = watch::master(server);
         let status = server.node.brief_status();
         let nodes = Endpoint::of(local.ip(), &status.members, Some(status.id), master);
@@ -135,7 +131,7 @@ impl Master<'_> {
             }
             _ => others.cloned().collect(),
         };
-        Some(Master { name, status, health: server.node.health(), has_address, nodes, replicas, sentinels })
+        Master { name, status, health: server.node.health(), has_address, nodes, replicas, sentinels }
     }
 
     fn quorum(&self) -> usize {

@@ -10,7 +10,6 @@ use super::{Context, Session, connections, integer, lower};
 use crate::resp::client::Client;
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::push::tracking::Tracking;
-use crate::resp::reply;
 use crate::resp::state::ServerState;
 
 /// Most prefixes of one client. Each new one is compared with all others.
@@ -97,7 +96,6 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
     }
     match lower(words, 2).as_str() {
         "on" => {
-            context.server.node.require_cluster().map_err(|error| reply::error_text(&error))?;
             context.server.delivery.await_current_log()?;
         }
         "off" => return Ok(None),

@@ -56,11 +56,10 @@ impl Delivery {
 
     /// Returns when the server stops.
     pub(in crate::resp) fn deliver_events(&self) {
-        let Some(cluster) = self.node.cluster() else { return };
         // Blocked clients need their replies until they have ended.
         while !self.stop.has_begun() {
-            cluster.store().apply_events.deliver(|apply_events| {
-                apply_events.last().into_iter().for_each(|(index, _)| cluster.announce(*index));
+            self.node.store().apply_events.deliver(|apply_events| {
+                apply_events.last().into_iter().for_each(|(index, _)| self.node.announce(*index));
                 self.deliver(&self.own, apply_events);
             });
         }
@@ -70,7 +69,7 @@ impl Delivery {
     /// The log is not current. The text is for a client that wants to subscribe or to cache.
     pub(in crate::resp) fn await_current_log(&self) -> Result<(), String> {
         let deadline = time::now() + LAG_WAIT.0;
-        while self.node.cluster().is_some_and(|it| !it.has_current_log()) {
+        while !self.node.has_current_log() {
             if time::now() >= deadline || self.listener.is_stopping() {
                 return Err(format!("TRYAGAIN {NOT_CURRENT}"));
             }

@@ -70,12 +70,11 @@ impl Registrar {
     /// # Errors
     /// With `forward=off`: another node leads, and a new request belongs there.
     pub(in crate::resp) fn check_forwarding(&self) -> Result<(), Error> {
-        let cluster = self.node.require_cluster()?;
         if self.node.forwards() {
             return Ok(());
         }
-        match cluster.leader() {
-            Some(leader) if leader == cluster.id().0 => Ok(()),
+        match self.node.leader() {
+            Some(leader) if leader == self.node.id().0 => Ok(()),
             Some(leader) => {
                 Err(Error::NotExecuted { reason: Refusal::NotLeader, leader: Some(NodeId(leader)) })
             }
@@ -137,7 +136,7 @@ impl Registrar {
 
     /// Has the leader of a registration's shard execute one command.
     fn ask(&self, registration: &Registration, call: Call, deadline: Instant) -> Result<Reply, Error> {
-        self.node.require_cluster()?.run_in(registration.shard, Program::Single(call), deadline)
+        self.node.run_in(registration.shard, Program::Single(call), deadline)
     }
 
     /// Sends the shard's leader a request about a blocked client. If it may still be executed, the
@@ -186,8 +185,7 @@ impl Registrar {
         if let Some(grant) = registration.grant() {
             return Ok(grant);
         }
-        let cluster = self.node.require_cluster()?;
-        cluster.store().apply_events.want();
+        self.node.store().apply_events.want();
         let _turn = registration.turn.acquire_until(deadline).ok_or_else(late)?;
         let former = match registration.state() {
             State::Open(grant) => return Ok(grant),
@@ -195,10 +193,10 @@ impl Registrar {
             State::Closed => 0,
         };
         // No member of another shard has that id.
-        let node = if registration.shard.is_some() { u64::MAX } else { cluster.id().0 };
+        let node = if registration.shard.is_some() { u64::MAX } else { self.node.id().0 };
         let reply = self.ask_idempotent(
             registration,
-            presence("open", [node, former, cluster.store().receipts.base()].map(number)),
+            presence("open", [node, former, self.node.store().receipts.base()].map(number)),
             deadline,
         )?;
         let [id, index, ref rest @ ..] = numbers(&reply)[..] else { return Err(unexpected(&reply)) };
@@ -286,10 +284,7 @@ impl Registrar {
         if !grant.keeps_replies {
             return self.renew(registration, deadline);
         }
-        let delivered = registration
-            .delivered
-            .lock()
-            .unwrap_or(self.node.require_cluster()?.store().apply_events.published());
+        let delivered = registration.delivered.lock().unwrap_or(self.node.store().apply_events.published());
         let request_ids = registration.received.lock(|all| all[..all.len().min(CONFIRMATIONS)].to_vec());
         let arguments = [grant.id, known.max(delivered)].into_iter().chain(request_ids.iter().copied());
         let reply = self.ask_idempotent(registration, presence("poll", arguments.map(number)), deadline)?;
@@ -353,10 +348,8 @@ impl Registrar {
     /// Waits until the changes that this node has applied are reported, so that later replies do
     /// not overtake their invalidations.
     pub(in crate::resp) fn await_invalidations(&self, deadline: Instant) {
-        if let Some(cluster) = self.node.cluster() {
-            // They are sent all the same, only later.
-            let _ = self.relay.await_delivery(&self.own, cluster.store().apply_events.published(), deadline);
-        }
+        // They are sent all the same, only later.
+        let _ = self.relay.await_delivery(&self.own, self.node.store().apply_events.published(), deadline);
     }
 
     /// Waits until the writes that this node has acknowledged are reported. A follower applies them
@@ -364,21 +357,19 @@ impl Registrar {
     /// only a cache miss, so the wait is short.
     pub(in crate::resp) fn await_acknowledged(&self, deadline: Instant) {
         const SLACK: Duration = Duration::from_millis(20);
-        let Some(cluster) = self.node.cluster() else { return };
         let deadline = deadline.min(time::now() + self.node.round_trip() + SLACK);
-        let _ = self.relay.await_delivery(&self.own, cluster.shown_index(), deadline);
+        let _ = self.relay.await_delivery(&self.own, self.node.shown_index(), deadline);
     }
 
     /// Waits until the acknowledged writes to the own shard and to `shards` are reported. A node
     /// that lags gives up, because the reply to a write waits for this.
     pub(in crate::resp) fn await_written(&self, shards: &BTreeSet<ShardId>) {
         const SLACK: Duration = Duration::from_millis(200);
-        let Some(cluster) = self.node.cluster() else { return };
         let deadline = time::now() + self.node.round_trip() * 2 + SLACK;
         for registration in self.all().iter().filter(|it| it.shard.is_some_and(|id| shards.contains(&id))) {
             let _ = self.relay.fetch(registration, Duration::ZERO, deadline);
         }
-        let _ = self.relay.await_delivery(&self.own, cluster.shown_index(), deadline);
+        let _ = self.relay.await_delivery(&self.own, self.node.shown_index(), deadline);
         self.await_invalidations(deadline);
     }
 

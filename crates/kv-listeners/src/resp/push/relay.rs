@@ -66,7 +66,7 @@ impl Relay {
             interest: self.subscriptions.interest_since(known),
             cluster,
         };
-        let (mut apply_events, response) = self.node.require_cluster()?.relayed(shard, &request, deadline)?;
+        let (mut apply_events, response) = self.node.relayed(shard, &request, deadline)?;
         let until = response.until;
         let mut delivered = registration.delivered.lock();
         let version = self.subscriptions.interest_version();
@@ -106,7 +106,6 @@ impl Relay {
     /// While the shard is not reached, caches are emptied again and again. Subscribers are sent
     /// away once, and may return: a shard that is down must not end pub/sub in all others.
     pub(in crate::resp) fn follow_relay(&self, registration: &Registration) {
-        let Some(cluster) = self.node.cluster() else { return };
         let mut failing_since = None;
         let mut has_sent_away = false;
         while !self.stop.has_begun() && !registration.is_removed() {
@@ -124,7 +123,7 @@ impl Relay {
                 continue;
             }
             let since = *failing_since.get_or_insert(start);
-            if time::now() > since + 2 * cluster.max_lag() {
+            if time::now() > since + 2 * self.node.max_lag() {
                 tracing::debug!(
                     target: "kvserver::resp::push::relay",
                     "the notices of another shard are overdue"
@@ -148,7 +147,7 @@ impl Relay {
         index: u64,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let apply_events = &self.node.require_cluster()?.store().apply_events;
+        let apply_events = &self.node.store().apply_events;
         let is_delivered = || match registration.shard {
             None => Ok(apply_events.has_delivered(index)),
             Some(_) if registration.delivered.lock().is_none_or(|delivered| delivered >= index) => Ok(true),

@@ -47,7 +47,7 @@ impl Revoker {
     /// Returns when the changes of the users so far have had their effect on all connections.
     pub(in crate::resp) fn enforce(&self) {
         let changes = self.access.user_changes();
-        if changes == Some(self.changes.load(Ordering::SeqCst)) && !self.access.has_joined() {
+        if changes == self.changes.load(Ordering::SeqCst) && !self.access.has_joined() {
             return;
         }
         let mut last = self.users.lock();
@@ -68,7 +68,7 @@ impl Revoker {
             self.access.forget_join();
         }
         *last = users;
-        self.changes.fetch_max(changes.unwrap_or(0), Ordering::SeqCst);
+        self.changes.fetch_max(changes, Ordering::SeqCst);
     }
 
     /// The fiber of the connection ends later, so its pushes are cut off here.

@@ -19,7 +19,7 @@ pub(in crate::resp) const REPORT: &str = "report";
 
 /// Calls the roll whenever a command waits for that, until the server stops.
 pub(in crate::resp) fn call_rolls(registrar: &Arc<Registrar>, other_nodes: &OtherNodes) {
-    let Some(roll_calls) = registrar.node.cluster().map(|it| it.roll_calls()) else { return };
+    let roll_calls = registrar.node.roll_calls();
     while !registrar.stop.has_begun() {
         roll_calls.wanted.wait();
         let Some(roll_call) = roll_calls.pending() else { continue };

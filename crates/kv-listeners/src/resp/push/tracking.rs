@@ -98,15 +98,14 @@ impl TrackingTable {
 
     /// Turns the tracking of a connection on or off.
     pub(in crate::resp) fn track(&self, connection: u64, tracking: Option<&Arc<Tracking>>) {
-        let Some(cluster) = self.node.cluster() else { return };
-        cluster.store().apply_events.want();
+        self.node.store().apply_events.want();
         let forgotten = self.table.lock(|table| {
             table.clients.remove(&connection);
             table.broadcasts.remove(&connection);
             let own = tracking.map(|tracking| (connection, Arc::clone(tracking)));
             table.broadcasts.extend(own.clone().filter(|(_, tracking)| tracking.prefixes.is_some()));
             table.clients.extend(own);
-            cluster.store().apply_events.caches.store(table.clients.len(), Ordering::SeqCst);
+            self.node.store().apply_events.caches.store(table.clients.len(), Ordering::SeqCst);
             table.clients.is_empty().then(|| table.take_keys())
         });
         drop(forgotten);

@@ -152,7 +152,7 @@ pub struct ReplaceRequest {
     /// Random number of its new data directory.
     #[prost(uint64, tag = "2")]
     pub incarnation: u64,
-    /// kvserver::command::APPLICATION_VERSION of its program.
+    /// kv_protocol::command::APPLICATION_VERSION of its program.
     #[prost(uint32, tag = "3")]
     pub application: u32,
 }
@@ -219,7 +219,7 @@ pub struct IntroduceResponse {
     /// Whether the data directory of the node that asks is an older copy: it was started since.
     #[prost(bool, tag = "11")]
     pub is_outdated: bool,
-    /// kvserver::command::APPLICATION_VERSION of its program.
+    /// kv_protocol::command::APPLICATION_VERSION of its program.
     #[prost(uint32, tag = "12")]
     pub application: u32,
     /// The present members, the leader first, as far as the node knows them; empty if it knows no leader.
@@ -329,7 +329,7 @@ pub struct StandIn {
 #[allow(missing_docs, unreachable_pub)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PageRequest {
-    /// kvserver::command::position of the first key
+    /// kv_protocol::command::position of the first key
     #[prost(uint64, tag = "1")]
     pub position: u64,
     /// About how many keys.
@@ -353,7 +353,7 @@ pub struct PageResponse {
 #[allow(missing_docs, unreachable_pub)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExecuteRequest {
-    /// kvserver::command::encode_requests
+    /// kv_protocol::command::encode_requests
     #[prost(bytes = "bytes", tag = "1")]
     pub batch: ::prost::bytes::Bytes,
     /// Set by a node that forwards: the receiver must lead, or refuse.
@@ -373,7 +373,7 @@ pub struct ExecuteRequest {
 #[allow(missing_docs, unreachable_pub)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExecuteResponse {
-    /// kvserver::command::encode_answers, in the order of the requests
+    /// kv_protocol::command::encode_answers, in the order of the requests
     #[prost(bytes = "bytes", tag = "1")]
     pub answers: ::prost::bytes::Bytes,
     /// Where the leader listens for clerks, as far as the node knows; empty if it does not.
@@ -525,7 +525,7 @@ pub struct ShardPage {
     /// Ranges of slots, such as 0-100,200.
     #[prost(string, tag = "1")]
     pub slots: ::prost::alloc::string::String,
-    /// kvserver::command::encode_answers
+    /// kv_protocol::command::encode_answers
     #[prost(bytes = "bytes", tag = "2")]
     pub answers: ::prost::bytes::Bytes,
 }
@@ -546,7 +546,7 @@ pub struct ReceiptsRequest {
 #[allow(missing_docs, unreachable_pub)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReceiptsResponse {
-    /// kvserver::command::program::encode_answers of the programs that were executed. The others never will be. Empty if
+    /// kv_protocol::command::program::encode_answers of the programs that were executed. The others never will be. Empty if
     /// the node does not know.
     #[prost(bytes = "bytes", tag = "1")]
     pub answers: ::prost::bytes::Bytes,
@@ -2169,7 +2169,7 @@ impl<C: ::fiber_rpc::Caller> KvProgramClient<C> {
     pub fn caller(&self) -> &C {
         &self.caller
     }
-    /// Executes the first programs of a batch in order, on the leader. The answers come in parts, to be put together. `batch` is kvserver::command::program::encode_programs, `answers` is encode_answers of the same module.
+    /// Executes the first programs of a batch in order, on the leader. The answers come in parts, to be put together. `batch` is kv_protocol::command::program::encode_programs, `answers` is encode_answers of the same module.
     pub fn run(
         &self,
         request: &ExecuteRequest,
@@ -2182,7 +2182,7 @@ impl<C: ::fiber_rpc::Caller> KvProgramClient<C> {
 /// Commands of Redis clients that the first release did not have.
 #[allow(unreachable_pub)]
 pub trait KvProgram: ::core::marker::Send + ::core::marker::Sync + 'static {
-    /// Executes the first programs of a batch in order, on the leader. The answers come in parts, to be put together. `batch` is kvserver::command::program::encode_programs, `answers` is encode_answers of the same module.
+    /// Executes the first programs of a batch in order, on the leader. The answers come in parts, to be put together. `batch` is kv_protocol::command::program::encode_programs, `answers` is encode_answers of the same module.
     fn run(
         &self,
         cx: &::fiber_rpc::CallContext,

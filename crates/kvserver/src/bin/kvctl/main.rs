@@ -11,5 +11,5 @@ static ALLOCATOR: kv_alloc::Allocator = kv_alloc::Allocator;
 
 fn main() -> ExitCode {
     arguments::hide(|name| usize::from(name == "--sentinel-login"));
-    kvserver::ctl::main(arguments::original().to_vec())
+    kv_ctl::main(arguments::original().to_vec())
 }

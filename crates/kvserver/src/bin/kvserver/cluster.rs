@@ -17,11 +17,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use kvserver::clerk::{BlockingClerk, ClerkConfig, Credentials};
-use kvserver::command::{Member, NodeStatus};
-use kvserver::config::{ENVIRONMENT_PREFIX, MAX_NODE_ID, TlsClients, is_secret, local_cluster, look_up};
-use kvserver::internal::Config;
-use kvserver::node::stop_signals;
+use kv_client::{BlockingClerk, ClerkConfig, Credentials};
+use kv_config::Config;
+use kv_config::{ENVIRONMENT_PREFIX, MAX_NODE_ID, TlsClients, is_secret, local_cluster, look_up};
+use kv_protocol::command::{Member, NodeStatus};
+use kvserver::daemon::stop_signals;
 use signal_hook::consts::{SIGCHLD, SIGHUP};
 use signal_hook::iterator::Signals;
 

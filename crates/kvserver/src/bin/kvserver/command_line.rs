@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::Command;
 use clap::error::ErrorKind;
-use kvserver::config::{is_key, redis};
+use kv_config::{is_key, redis};
 
 /// Returns the words of a command line as `program` parses them. A subcommand moves before the
 /// flags that precede it, and a file in its place becomes the conf file.

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use kv_config::Config;
 use kv_config::look_up;
-use kvserver::internal::Config;
 
 /// How long the lookups of all names may take. A name of this machine needs no name server, so a
 /// name that takes longer counts as that of another machine.

@@ -1,10 +1,10 @@
 //! The server program: one node, or a cluster of nodes on this machine.
 #![deny(unsafe_code)]
 
-/// As `eprintln`, through [`ctl::say`].
+/// As `eprintln`, through [`kv_ctl::say`].
 macro_rules! say {
     ($($message:tt)*) => {
-        kvserver::ctl::say(&format!($($message)*))
+        kv_ctl::say(&format!($($message)*))
     };
 }
 
@@ -23,9 +23,12 @@ use std::process::ExitCode;
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
-use kvserver::config::{ENVIRONMENT_PREFIX, MAX_NODE_ID, quote, reference_for};
-use kvserver::internal::{self, Config};
-use kvserver::{ctl, node, redis_server};
+use kv_config::Config;
+use kv_config::{ENVIRONMENT_PREFIX, MAX_NODE_ID, quote, reference_for};
+use kv_node::auth::certificates;
+use kv_node::members::Occasion;
+use kvserver::daemon;
+use kvserver::redis_server;
 
 /// With the allocator of glibc, writes of many clients take a quarter more CPU time.
 #[global_allocator]
@@ -82,7 +85,7 @@ struct NodeArguments {
     /// may be lost. OCCASION is what the waiting node shows in `kvctl status`.
     /// A bare --vote-without-data acts at every start, also years later
     #[arg(long, requires = "id", value_name = "OCCASION", require_equals = true)]
-    vote_without_data: Option<Option<node::Occasion>>,
+    vote_without_data: Option<Option<Occasion>>,
     #[command(flatten)]
     settings: SettingArguments,
 }
@@ -152,9 +155,9 @@ enum Command {
     /// The files are only read. The backup has all entries of the node's log, also those that
     /// are not known to be committed. --before gives an earlier state, such as that before a
     /// FLUSHALL. For a running cluster use `kvctl backup`.
-    Backup(ctl::OfflineBackup),
+    Backup(kv_ctl::OfflineBackup),
     #[command(flatten)]
-    Pages(ctl::Pages),
+    Pages(kv_ctl::Pages),
     /// Read and write keys and show the state of the nodes: the same as the program kvctl
     #[command(disable_help_flag = true)]
     Ctl {
@@ -236,8 +239,8 @@ fn main() -> ExitCode {
     secrets::hide(name);
     // Packages and images install the other programs as links to this one.
     match name {
-        "kvctl" => return ctl::main(words),
-        "redis-cli" | "valkey-cli" => return redis_server::cli::main(words),
+        "kvctl" => return kv_ctl::main(words),
+        "redis-cli" | "valkey-cli" => return kv_drop_in::cli::main(words),
         "redis-server" | "valkey-server" => {
             prepare_memory();
             return redis_server::main(words);
@@ -249,7 +252,7 @@ fn main() -> ExitCode {
     let arguments = match Arguments::try_parse_from(&words) {
         Ok(arguments) => arguments,
         Err(error) => {
-            return ExitCode::from(ctl::show_usage(&command_line::explained(&program, &words, error)));
+            return ExitCode::from(kv_ctl::show_usage(&command_line::explained(&program, &words, error)));
         }
     };
     let result = match arguments.command {
@@ -268,10 +271,10 @@ fn main() -> ExitCode {
         Some(Command::Backup(backup)) => backup.run(),
         Some(Command::Pages(pages)) => pages.make(program),
         Some(Command::Ctl { arguments }) => {
-            return ctl::main([OsString::from("kvserver ctl")].into_iter().chain(arguments));
+            return kv_ctl::main([OsString::from("kvserver ctl")].into_iter().chain(arguments));
         }
     };
-    match result.and_then(|()| ctl::output_failure().map_or(Ok(()), |failure| Err(failure.to_owned()))) {
+    match result.and_then(|()| kv_ctl::output_failure().map_or(Ok(()), |failure| Err(failure.to_owned()))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
             say!("kvserver: {message}");
@@ -299,13 +302,13 @@ fn run_node(arguments: &NodeArguments) -> Result<(), String> {
     if arguments.settings.file.is_none() {
         single::prepare(&config, id)?;
     }
-    let mut options = node::Options::default();
+    let mut options = daemon::Options::default();
     options.stop_with_stdin = arguments.stop_with_stdin;
     options.joins = arguments.join || arguments.join_from.is_some_and(|first| id >= first);
     options.votes_without_data = arguments.vote_without_data.is_some();
     options.occasion = arguments.vote_without_data.flatten();
     let settings = arguments.settings.clone();
-    internal::run_node(config, id, options, Some(Box::new(move || settings.load())))
+    daemon::run_node(config, id, options, Some(Box::new(move || settings.load())))
         .map_err(|error| error.to_string())
 }
 
@@ -318,16 +321,16 @@ fn check(settings: &SettingArguments) -> Result<(), String> {
         show(&equal);
         error + "\nStandard output has the equal configuration file. Under the name redis-server, this program reads the file as it is."
     })?;
-    internal::check(&config).map_err(|error| error.to_string())?;
+    daemon::check(&config).map_err(|error| error.to_string())?;
     config.check_ports()?;
     if !config.settings.strict_ports && config.nodes.values().any(|node| node.resp.is_some()) {
         say!("kvserver: note: {STRICT_PORTS_ADVICE}");
     }
-    for remark in internal::check_certificates(&config).map_err(|error| error.to_string())? {
+    for remark in certificates::check_certificates(&config).map_err(|error| error.to_string())? {
         say!("kvserver: note: {remark}");
     }
-    let mut warnings = internal::warnings(&config).map_err(|error| error.to_string())?;
-    warnings.extend(internal::certificate_warnings(&config).map_err(|error| error.to_string())?);
+    let mut warnings = daemon::warnings(&config).map_err(|error| error.to_string())?;
+    warnings.extend(certificates::certificate_warnings(&config).map_err(|error| error.to_string())?);
     warnings.extend(loopback::warnings(&config));
     for warning in warnings {
         say!("kvserver: warning: {warning}");
@@ -338,7 +341,7 @@ fn check(settings: &SettingArguments) -> Result<(), String> {
 
 /// Prints a text. The exit status reports a failure.
 fn show(text: &str) {
-    let _ = ctl::print(text.as_bytes());
+    let _ = kv_ctl::print(text.as_bytes());
 }
 
 fn print_config(config: &Config) {

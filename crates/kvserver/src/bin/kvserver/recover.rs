@@ -2,8 +2,10 @@
 //! the node a cluster of its own. `--undo` reverts that.
 
 use clap::Args;
-use kvserver::internal::{Config, Recovery, Undone};
-use kvserver::node::RecoverError;
+use kv_config::Config;
+use kv_node::members::RecoverError;
+use kv_node::members::Undone;
+use kvserver::daemon::Recovery;
 use raft_core::replica::ReplicaError;
 use raft_core::wal::WalError;
 use rustix::fs::Mode;

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kvserver::clerk::BlockingClerk;
-use kvserver::config::quote;
-use kvserver::internal::Config;
+use kv_client::BlockingClerk;
+use kv_config::Config;
+use kv_config::quote;
 
 use crate::SettingArguments;
 
@@ -117,7 +117,7 @@ pub(crate) fn join(
         data_nodes.filter_map(|id| Some(config.member(*id)?.rpc)).collect()
     };
     let addresses: Vec<Vec<String>> = new.iter().map(peer_ports).collect();
-    kvserver::ctl::join_shards(clerk, &addresses, timeout, is_stopping).map_err(|error| error.to_string())?;
+    kv_ctl::join_shards(clerk, &addresses, timeout, is_stopping).map_err(|error| error.to_string())?;
     new.iter().map(|shard| shard.joined_file()).try_for_each(|file| {
         std::fs::write(&file, "").map_err(|error| format!("cannot write {}: {error}", file.display()))
     })

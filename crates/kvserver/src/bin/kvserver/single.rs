@@ -7,8 +7,8 @@
 
 use std::path::Path;
 
-use kvserver::config::{ConfigError, local_cluster, node_lines};
-use kvserver::internal::Config;
+use kv_config::Config;
+use kv_config::{ConfigError, local_cluster, node_lines};
 
 /// The data directory. `data/node-0` is for `kvserver cluster`.
 const DATA: &str = "data/single";

@@ -131,6 +131,6 @@ fn a_lost_snapshot_is_reported_until_it_can_be_saved_again() {
 
         std::fs::remove_dir_all(cluster.directory(0).join("wal")).unwrap();
         time::sleep(Duration::from_secs(15));
-        assert!(cluster.node(0).failing_jobs().contains_key("log_files"));
+        assert!(cluster.node(0).api().failing_jobs().contains_key("log_files"));
     });
 }

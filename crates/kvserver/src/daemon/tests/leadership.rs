@@ -48,8 +48,8 @@ fn without_forwarding_a_follower_names_the_leader() {
         let follower = cluster.follower();
         let refusal = wait("refusal that names the leader", || {
             match execute_one(cluster.node(follower), put("k", "v")) {
-                Err(KvError::NotAppended { reason: Refusal::NotLeader, leader }) => leader,
-                Err(KvError::NotAppended { .. }) => None,
+                Err(Error::NotExecuted { reason: Refusal::NotLeader, leader }) => leader,
+                Err(Error::NotExecuted { .. }) => None,
                 other => panic!("a follower that does not forward answered {other:?}"),
             }
         });
@@ -86,7 +86,7 @@ fn without_a_majority_nothing_is_done_and_nothing_is_promised() {
         assert!(answers[0].is_err(), "{answers:?}");
         // A read must not be answered either: another node may lead by now.
         let answers = node.execute(vec![get("k")], soon());
-        assert!(matches!(&answers[0], Err(KvError::NotAppended { .. })), "{answers:?}");
+        assert!(matches!(&answers[0], Err(Error::NotExecuted { .. })), "{answers:?}");
     });
 }
 

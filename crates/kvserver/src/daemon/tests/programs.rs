@@ -239,12 +239,12 @@ fn a_leader_takes_no_more_than_its_memory_until_keys_are_removed() {
             node.run(&[call(line)], time::now() + TIMEOUT, 1 << 20, ReadMode::Configured).remove(0)
         };
         let value = "v".repeat(1000);
-        let refused = Err(KvError::Invalid { message: OUT_OF_MEMORY.to_owned() });
+        let refused = Err(Error::OutOfMemory { message: OUT_OF_MEMORY.to_owned() });
         let set = |number: usize| answer(&format!("SET key{number} {value}"));
         // There is room for no key.
-        node.set_max_memory(1);
+        node.group.memory.set_own_limit(1);
         assert_eq!(set(0), refused);
-        node.set_max_memory(20_000);
+        node.group.memory.set_own_limit(20_000);
         let taken = (0..100).take_while(|number| set(*number) != refused).count();
         assert!((10..=20).contains(&taken), "{taken} values of 1000 bytes");
         assert_eq!(execute_one(node, put("other", &value)).unwrap_err().to_string(), OUT_OF_MEMORY);
@@ -255,13 +255,13 @@ fn a_leader_takes_no_more_than_its_memory_until_keys_are_removed() {
         assert_eq!(answer("DEL key0 key1"), Ok(Reply::Integer(2)));
         assert_eq!(set(0), Ok(Reply::OK));
 
-        node.set_max_memory(1);
-        assert_eq!(node.refusal_to_queue(), Some(OUT_OF_MEMORY));
+        node.group.memory.set_own_limit(1);
+        assert_eq!(node.api().refusal_to_queue(), Some(OUT_OF_MEMORY));
         assert_eq!(set(0), refused);
         let script = "EVAL redis.call('set','key0','1') 0";
         assert_eq!(answer(script), Ok(Reply::Error(OUT_OF_MEMORY.into())));
-        node.set_max_memory(0);
-        assert_eq!(node.refusal_to_queue(), None);
+        node.group.memory.set_own_limit(0);
+        assert_eq!(node.api().refusal_to_queue(), None);
         assert_eq!(answer(script), Ok(Reply::Null));
     });
 }
@@ -279,10 +279,10 @@ fn a_full_container_stops_the_data_below_max_memory() {
         let taken = (0..100).take_while(|number| set(*number).is_ok()).count();
         assert!((10..=20).contains(&taken), "{taken} values of 1000 bytes");
         assert_eq!(run(node, "DEL key0"), Reply::Integer(1));
-        assert_eq!(node.max_memory(), Some(1 << 20));
+        assert_eq!(node.group.memory.limit(), 1 << 20);
 
         // 3 is `allkeys-random`.
-        node.keep_settings(&[("maxmemory-policy", 3)], time::now() + TIMEOUT).unwrap();
+        node.api().keep_settings(&[("maxmemory-policy", 3)], time::now() + TIMEOUT).unwrap();
         assert!((0..100).all(|number| set(number).is_ok()));
         assert!(matches!(run(node, "DBSIZE"), Reply::Integer(10..=20)));
         node.group.memory.set_ceiling(u64::MAX);
@@ -332,16 +332,16 @@ fn a_setting_holds_on_all_nodes_and_after_a_change_of_the_leader() {
         let leader = cluster.leader();
         let follower = cluster.follower();
         assert_eq!(
-            cluster.node(follower).keep_settings(&[("maxmemory", 10)], time::now() + TIMEOUT),
+            cluster.node(follower).api().keep_settings(&[("maxmemory", 10)], time::now() + TIMEOUT),
             Ok(true)
         );
         cluster.stop(leader);
         let node = cluster.node(cluster.leader());
         assert_eq!(execute_one(node, put("k", "v")).unwrap_err().to_string(), OUT_OF_MEMORY);
-        node.keep_settings(&[("maxmemory", 1 << 20)], time::now() + TIMEOUT).unwrap();
+        node.api().keep_settings(&[("maxmemory", 1 << 20)], time::now() + TIMEOUT).unwrap();
         assert_eq!(
-            (node.setting("maxmemory"), node.max_memory()),
-            (None, Some(1 << 20)),
+            (node.api().setting("maxmemory"), node.group.memory.limit()),
+            (None, 1 << 20),
             "the configuration file decides again"
         );
     });
@@ -359,6 +359,6 @@ fn a_flush_frees_what_the_database_takes_with_the_entries_before_it() {
         let calls = lines.iter().flat_map(|line| call(line).calls().to_vec()).collect();
         let transaction = [Program::Transaction { watched: Vec::new(), calls }];
         let answers = node.run(&transaction, time::now() + TIMEOUT, 1 << 20, ReadMode::Configured);
-        assert_eq!(answers, [Err(KvError::Invalid { message: OUT_OF_MEMORY.to_owned() })]);
+        assert_eq!(answers, [Err(Error::OutOfMemory { message: OUT_OF_MEMORY.to_owned() })]);
     });
 }

@@ -52,7 +52,7 @@ fn requests_of_a_batch_see_the_writes_before_them() {
             ];
             let answers = execute(cluster.node(node), batch);
             assert_eq!(answers[1], value("1"));
-            assert!(matches!(&answers[2], Err(KvError::Invalid { .. })), "{:?}", answers[2]);
+            assert!(matches!(&answers[2], Err(Error::Rejected { .. })), "{:?}", answers[2]);
             assert_eq!(answers[4], Ok(Response::Written(Outcome::Length(2))));
             assert_eq!(answers[5], value("23"));
             assert_eq!(answers[6], Ok(Response::Read(ReadOutcome::Value(None))));
@@ -134,7 +134,7 @@ fn writes_and_reads_in_turn_wait_once() {
 }
 
 /// The value before a write, as the outcome of GETDEL and the like has it.
-fn previous(answer: &Result<Response, KvError>) -> &Bytes {
+fn previous(answer: &Result<Response, Error>) -> &Bytes {
     match answer {
         Ok(Response::Written(Outcome::Stored { previous: Some(previous), .. })) => previous,
         other => panic!("no value: {other:?}"),
@@ -244,7 +244,7 @@ fn nothing_is_executed_whose_answer_an_old_caller_cannot_take() {
                     assert!(previous(answer) == half.as_bytes());
                     taken += 1;
                 }
-                Err(KvError::Invalid { .. }) => assert_eq!(left, value(&half), "it was not taken"),
+                Err(Error::Rejected { .. }) => assert_eq!(left, value(&half), "it was not taken"),
                 other => panic!("{other:?}"),
             }
         }
@@ -257,7 +257,7 @@ fn no_way_to_write_makes_a_value_longer_than_configured() {
     in_simulation(|| {
         let cluster = Cluster::start(3, &[("max_value_bytes", "1000")]);
         cluster.leader();
-        let appended = |answer: &Result<Response, KvError>| match answer {
+        let appended = |answer: &Result<Response, Error>| match answer {
             Ok(Response::Written(Outcome::Length(length))) => {
                 assert!(*length <= 1000, "a value of {length} bytes");
                 true

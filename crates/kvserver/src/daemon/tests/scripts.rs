@@ -224,7 +224,7 @@ fn no_script_and_no_transaction_makes_an_entry_that_nodes_cannot_read() {
         let transaction = [Program::Transaction { watched, calls: vec![words(&["SET", "a", "2"])] }];
         let answer =
             cluster.node(0).run(&transaction, time::now() + TIMEOUT, 1 << 20, ReadMode::Configured).remove(0);
-        assert!(matches!(answer, Err(KvError::Invalid { .. })), "{answer:?}");
+        assert!(matches!(answer, Err(Error::Rejected { .. })), "{answer:?}");
         // More programs than an entry has, from one client.
         let set = Program::Single(words(&["EVAL", "return redis.call('incr', KEYS[1])", "1", "n"]));
         let mut batch = vec![set; 1500];
@@ -281,7 +281,7 @@ fn flags_of_scripts_say_what_they_may_do_at_the_limit_of_memory() {
             redis.register_function{function_name='free', callback=set, flags={'allow-oom'}}
             redis.register_function{function_name='reader', callback=function() return 1 end, flags={'no-writes'}}";
         eval(node, &["FUNCTION", "LOAD", library]);
-        node.set_max_memory(1);
+        node.group.memory.set_own_limit(1);
         assert_eq!(
             eval(node, &["EVAL", "#!lua flags=allow-oom\nredis.call('set', 'k', 'v') return 1", "0"]),
             Reply::Integer(1)
@@ -310,7 +310,7 @@ fn a_script_that_begins_with_a_removal_goes_on_at_the_limit_of_memory() {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(cluster.leader());
         run(node, "MSET job 1 other 1");
-        node.set_max_memory(1);
+        node.group.memory.set_own_limit(1);
         let finish = "redis.call('del', 'job') return redis.call('set', 'result', 1)";
         assert!(matches!(eval(node, &["SCRIPT", "LOAD", finish]), Reply::Bulk(_)));
         assert_eq!(eval(node, &["EVAL", finish, "0"]), Reply::OK);
@@ -341,7 +341,11 @@ fn a_script_of_eval_is_known_to_the_next_leader_until_many_others_have_come() {
             assert_eq!(by_digest("return 2"), Reply::Integer(2), "it is in use");
         }
         assert!(error(by_digest("return 1")).starts_with("NOSCRIPT"));
-        assert!((500..=1000).contains(&node.remembered_scripts()), "{}", node.remembered_scripts());
+        assert!(
+            (500..=1000).contains(&node.api().remembered_scripts()),
+            "{}",
+            node.api().remembered_scripts()
+        );
         eval(node, &["SCRIPT", "FLUSH"]);
         assert!(error(by_digest("return 2")).starts_with("NOSCRIPT"));
     });

@@ -42,7 +42,7 @@ fn a_node_whose_disk_hangs_stops_in_time() {
         disk.set_hanging(false);
         assert!(result.is_ok(), "it waits for the disk");
         let answer = write.join().unwrap();
-        assert!(matches!(answer, Err(KvError::OutcomeUnknown { .. })), "{answer:?}");
+        assert!(matches!(answer, Err(Error::OutcomeUnknown { .. })), "{answer:?}");
     });
 }
 
@@ -79,7 +79,7 @@ fn a_full_disk_refuses_only_writes_that_add_data_and_takes_them_again() {
         let message = wait("a refusal", || {
             fill();
             match execute_one(node, put("new", "v")) {
-                Err(KvError::Invalid { message }) => Some(message),
+                Err(Error::Rejected { message }) => Some(message),
                 _ => None,
             }
         });

@@ -1,7 +1,6 @@
 //! Nodes in this process, and a client that can send single bytes.
 
-mod in_memory;
-pub(crate) mod memory;
+mod faults;
 mod node;
 
 use std::io::{BufReader, Read, Write};
@@ -11,7 +10,7 @@ use std::time::Duration;
 use fiber_runtime::Runtime;
 use moon_testkit::resp::read_reply;
 
-pub(crate) use in_memory::InMemory;
+pub(crate) use faults::Faults;
 pub(crate) use moon_testkit::resp::{Reply, request};
 pub(crate) use node::Node;
 
@@ -20,7 +19,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn runtime() -> Runtime {
     let builder = Runtime::builder().workers(2).name("test");
-    let builder = builder.stack_size(kvserver::internal::Settings::default().stack_bytes);
+    let builder = builder.stack_size(kv_config::Settings::default().stack_bytes);
     // SAFETY: no fiber waits while it uses a thread-local.
     unsafe { builder.start() }.unwrap()
 }

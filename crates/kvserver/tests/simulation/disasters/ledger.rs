@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-use kvserver::command::Role;
-use kvserver::internal::sim::{serves, slot};
+use kv_protocol::command::Role;
+use kvserver::daemon::sim::{serves, slot};
 
 use super::operator::Operator;
 use crate::client::{Client, Value};

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use fiber_runtime::sim::random_u64;
 use fiber_runtime::sync::Spin;
-use kvserver::internal::sim::shrink_limits;
+use kvserver::daemon::sim::shrink_limits;
 
 use crate::cluster::{Cluster, Layout};
 use crate::draw::{below, one_in, pause, pick};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
-use kvserver::internal::sim::slot;
+use kvserver::daemon::sim::slot;
 use serde_json::{Value as Json, json};
 
 use super::damage::{Blow, Damage};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::internal::sim;
-use kvserver::service::proto::{ChangeMemberRequest, MemberChange, MemberEntry};
+use kv_protocol::wire::proto::{ChangeMemberRequest, MemberChange, MemberEntry};
+use kvserver::daemon::sim;
 use raft_core::sim::seeds::for_each_seed;
 use serde_json::json;
 

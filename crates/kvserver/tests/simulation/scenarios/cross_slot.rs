@@ -2,7 +2,7 @@
 
 use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::time;
-use kvserver::service::proto::{KvShardsClient, ShardsRequest};
+use kv_protocol::wire::proto::{KvShardsClient, ShardsRequest};
 
 use super::scenario;
 use crate::client::Value;

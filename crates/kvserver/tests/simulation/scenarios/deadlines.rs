@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fiber_runtime::sim::network;
 use fiber_runtime::time;
-use kvserver::internal::sim::Work;
+use kvserver::daemon::sim::Work;
 
 use super::scenario;
 use crate::client::{Silence, Value};

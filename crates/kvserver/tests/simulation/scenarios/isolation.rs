@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::time;
-use kvserver::service::proto::{KvRelayClient, RelayRequest};
+use kv_protocol::wire::proto::{KvRelayClient, RelayRequest};
 
 use super::scenario;
 use crate::client::{Client, Value};
@@ -79,7 +79,7 @@ fn request_for(row: &[Value], key: &str) -> String {
         "scan" => "0",
         _ => &arguments_by_key_specs(row),
     };
-    let slot = kvserver::internal::sim::slot(key).to_string();
+    let slot = kvserver::daemon::sim::slot(key).to_string();
     format!("{} {}", name.replace('|', " "), arguments.replace("KEY", key).replace("SLOT", &slot))
 }
 

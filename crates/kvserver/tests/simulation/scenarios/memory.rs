@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::internal::sim::Work;
+use kvserver::daemon::sim::Work;
 
 use super::scenario;
 use crate::client::{Client, Value};
@@ -232,7 +232,7 @@ fn a_follower_that_installs_a_snapshot_has_freed_its_keys_and_still_answers_righ
         writer.call("SET key new");
         pace::hold(&follower, Some(|work| matches!(work, Work::Load(_))));
         follower.thaw();
-        let has_keys = || kvserver::internal::sim::has_keys(&follower.node().unwrap());
+        let has_keys = || kvserver::daemon::sim::has_keys(&follower.node().unwrap());
         within(SETTLE_TIME, || if has_keys() { Err("it keeps its keys".to_owned()) } else { Ok(()) });
 
         let mut reader = follower.connect();

@@ -6,8 +6,8 @@ use std::time::Duration;
 use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::sim::network;
 use fiber_runtime::time;
-use kvserver::internal::sim::slot;
-use kvserver::service::proto::{KvShardsClient, ShardsRequest};
+use kv_protocol::wire::proto::{KvShardsClient, ShardsRequest};
+use kvserver::daemon::sim::slot;
 use serde_json::{Value as Json, json};
 
 use super::scenario;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::time;
+use kv_config::Config;
 use kv_node::peers::owners::{Inquiry, inquire};
-use kvserver::internal::Config;
-use kvserver::internal::sim::slot;
-use kvserver::node::Options;
+use kvserver::daemon::Options;
+use kvserver::daemon::sim::slot;
 use serde_json::json;
 
 use super::scenario;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::internal::sim::Work;
+use kvserver::daemon::sim::Work;
 
 use super::scenario;
 use crate::client::{Client, Silence, Value};

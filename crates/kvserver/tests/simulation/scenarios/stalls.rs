@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::internal::sim::Work;
+use kvserver::daemon::sim::Work;
 
 use super::scenario;
 use crate::client::Value;

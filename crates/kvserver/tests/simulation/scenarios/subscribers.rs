@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fiber_runtime::sim::network;
 use fiber_runtime::time;
-use kvserver::service::proto::MemberChange;
+use kv_protocol::wire::proto::MemberChange;
 
 use super::scenario;
 use crate::client::{Client, Silence};

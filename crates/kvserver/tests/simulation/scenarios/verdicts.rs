@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::config::Password;
-use kvserver::internal::Config;
+use kv_config::Config;
+use kv_config::Password;
 
 use super::scenario;
 use crate::cluster::{Cluster, Layout};

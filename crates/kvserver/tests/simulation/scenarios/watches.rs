@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use fiber_runtime::{JoinHandle, spawn, time, with_timeout};
+use kv_client::{Clerk, ClerkConfig, Watch, WatchError};
 use kv_protocol::slots::SHARD_BIT;
-use kvserver::clerk::{Clerk, ClerkConfig, Watch, WatchError};
 use serde_json::json;
 
 use super::emptied::{empty_follower, finish_load};

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
-use kvserver::clerk::ClerkError;
+use kv_client::ClerkError;
 
 use super::history::{self, End, Operation};
 use super::session::{Outcome, Session, ask_healthy};

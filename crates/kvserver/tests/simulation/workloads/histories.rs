@@ -9,7 +9,7 @@ use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use kv_protocol::source::{Fork, Link, Source, Step};
 use kv_store::replication::Commands;
-use kvserver::internal::decision::{Facts, History, Stream, decide};
+use kv_transfer::follow::decision::{Facts, History, Stream, decide};
 
 use super::migration::take;
 use super::session::{Outcome, Session, ask_healthy};

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::internal::sim::slot;
+use kvserver::daemon::sim::slot;
 
 use crate::client::{Client, Silence, Value};
 use crate::draw::{below, pause, pick};

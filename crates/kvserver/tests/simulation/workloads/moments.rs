@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-use kvserver::internal::sim::slot;
+use kvserver::daemon::sim::slot;
 
 use super::session::{Outcome, Session, ask_healthy};
 use crate::archive::{AUDIT_TIME, await_moment, date_ms, newest_status, restored};

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
-use kvserver::internal::sim::Model;
+use kvserver::daemon::sim::Model;
 
 use super::session::{Outcome, Session, ask_healthy};
 use crate::client::{Value, words};

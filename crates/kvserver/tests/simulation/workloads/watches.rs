@@ -4,8 +4,8 @@
 use std::ops::ControlFlow;
 
 use fiber_runtime::sync::Spin;
-use kvserver::clerk::{Watch, WatchError};
-use kvserver::command::{Change, Event};
+use kv_client::{Watch, WatchError};
+use kv_protocol::command::{Change, Event};
 
 use super::PUSH_TIME;
 use super::session::{Outcome, Session};

@@ -59,12 +59,12 @@ pub(super) fn observe(server: &ServerState) {
 /// `next_check` is the earliest time at which this node asks the others.
 pub(super) fn update(server: &ServerState, next_check: &mut Instant) {
     let is_wanted = server.sentinel_clients.has_own();
-    if is_wanted == is_marked(server) || !server.node.has_types() {
+    if is_wanted == is_marked(server) {
         return;
     }
     if !is_wanted {
-        let leads_first_shard = server.node.cluster().is_some_and(|it| it.leads())
-            && server.node.routes().is_none_or(|routes| routes.own.shard == FIRST_SHARD);
+        let leads_first_shard =
+            server.node.leads() && server.node.routes().is_none_or(|routes| routes.own.shard == FIRST_SHARD);
         if !leads_first_shard || time::now() < *next_check {
             return;
         }

@@ -8,7 +8,7 @@ use kv_node::peers::broadcast::Heard;
 use kv_protocol::command::events::Message;
 
 use super::mark::{self, SWITCH_CHANNEL};
-use crate::api::Cluster;
+
 use crate::resp::hold::{BEGIN_TIME, HOLD};
 use crate::resp::local::layout::Endpoint;
 use crate::resp::push::burst::Burst;
@@ -27,26 +27,24 @@ const TRANSFER_TIME: Duration = Duration::from_millis(200);
 
 /// Returns the master for a client that asks: the leader, or else the last one that was known.
 pub(super) fn master(server: &ServerState) -> Option<u64> {
-    let cluster = server.node.cluster()?;
     let deadline = time::now() + TRANSFER_TIME;
-    while cluster.leader().is_none() && time::now() < deadline && !server.node.health().is_cut_off {
+    while server.node.leader().is_none() && time::now() < deadline && !server.node.health().is_cut_off {
         time::sleep(TRANSFER_TIME / 20);
     }
-    follow_leader(server, cluster)
+    follow_leader(server)
 }
 
 /// Follows the leader until the server stops. A node that is cut off closes the connections that
 /// may be those of Sentinel clients once, because only that makes them ask again.
 pub(in crate::resp) fn act_as_sentinel(server: &ServerState) {
     let node = &server.node;
-    let Some(cluster) = node.cluster() else { return };
     let mut has_closed = false;
     let mut led_at = time::now();
     let mut next_check = led_at;
     while !server.listener.is_stopping() {
         mark::observe(server);
-        if cluster.leader().is_some() {
-            follow_leader(server, cluster);
+        if server.node.leader().is_some() {
+            follow_leader(server);
             mark::update(server, &mut next_check);
             has_closed = false;
             led_at = time::now();
@@ -72,11 +70,11 @@ pub(in crate::resp) fn act_as_sentinel(server: &ServerState) {
 }
 
 /// Makes the leader the master, if there is one. Returns the master.
-fn follow_leader(server: &ServerState, cluster: &dyn Cluster) -> Option<u64> {
+fn follow_leader(server: &ServerState) -> Option<u64> {
     let mut master = server.master.lock();
-    let Some(mut leader) = cluster.leader() else { return *master };
+    let Some(mut leader) = server.node.leader() else { return *master };
     if let Some(former) = master.filter(|former| *former != leader) {
-        leader = hold_former_masters(server, cluster, former, leader);
+        leader = hold_former_masters(server, former, leader);
         if leader != former {
             announce(server, [former, leader]);
         }
@@ -87,7 +85,7 @@ fn follow_leader(server: &ServerState, cluster: &dyn Cluster) -> Option<u64> {
 
 /// Begins the hold at `former`, and at each leader that is replaced meanwhile. Returns the newest
 /// leader: the name of an earlier one would make clients leave a node that holds nothing.
-fn hold_former_masters(server: &ServerState, cluster: &dyn Cluster, former: u64, mut leader: u64) -> u64 {
+fn hold_former_masters(server: &ServerState, former: u64, mut leader: u64) -> u64 {
     let deadline = time::now() + server.timeouts.request();
     let mut replaced = vec![former];
     loop {
@@ -96,7 +94,7 @@ fn hold_former_masters(server: &ServerState, cluster: &dyn Cluster, former: u64,
                 let Some(1..) = hold_writes_at(server, *id) else { break };
             }
         }
-        let Some(newest) = cluster.leader().filter(|newest| *newest != leader) else { return leader };
+        let Some(newest) = server.node.leader().filter(|newest| *newest != leader) else { return leader };
         replaced.push(leader);
         leader = newest;
     }
@@ -115,7 +113,7 @@ fn hold_writes_at(server: &ServerState, id: u64) -> Option<u64> {
     }
     let member = status.members.iter().find(|member| member.id == id && !server.node.health().is_down(id))?;
     let deadline = time::now() + BEGIN_TIME + server.node.round_trip() * 8;
-    match server.node.cluster()?.ask_about_clients(&member.rpc, vec![HOLD.into()], deadline) {
+    match server.node.ask_about_clients(&member.rpc, vec![HOLD.into()], deadline) {
         Heard::Answer(response) => Some(response.count),
         Heard::Older | Heard::Nothing => None,
     }
@@ -124,12 +122,12 @@ fn hold_writes_at(server: &ServerState, id: u64) -> Option<u64> {
 /// Publishes `+switch-master` to the subscribers of this node.
 fn announce(server: &ServerState, old_and_new: [u64; 2]) {
     let subscriber = server.listener.list().into_iter().find(|it| it.data.is_subscriber());
-    let Some((subscriber, settings)) = subscriber.zip(server.node.settings()) else { return };
+    let Some(subscriber) = subscriber else { return };
     let nodes = Endpoint::list(&subscriber, &server.node.brief_status());
     let address = |id| nodes.iter().find(|node| node.id == id).map(|it| format!("{} {}", it.host, it.port));
     let [old, Some(new)] = old_and_new.map(address) else { return };
     // The former leader may have been removed.
-    let payload = format!("{} {} {new}", settings.cluster, old.as_ref().unwrap_or(&new)).into();
+    let payload = format!("{} {} {new}", server.node.settings().cluster, old.as_ref().unwrap_or(&new)).into();
     let message = Message { is_sharded: false, channel: SWITCH_CHANNEL.into(), payload };
     server.subscriptions.deliver(OF_SENTINEL, &message, &mut Burst::default());
 }

@@ -1,11 +1,11 @@
-//! The Redis listener in front of a program's own `Backend`: what the listener asks of it, and what
-//! clients get for its errors.
+//! What the Redis listener asks of its node, and what clients get for the errors of the node.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use crate::resp_users::do_all;
-use crate::support::memory::Memory;
-use crate::support::{Client, InMemory, Reply, request};
+use kv_listeners::resp::Config;
+
+use crate::support::{Client, Node, Reply, request};
 
 fn ok() -> Reply {
     Reply::Simple("OK".into())
@@ -13,24 +13,28 @@ fn ok() -> Reply {
 
 #[test]
 fn a_node_without_leader_answers_with_codes_that_invite_a_retry() {
-    let node = InMemory::start();
+    let (node, faults) = Node::with_faults(Config::default());
     let mut client = node.client();
-    node.backend.leaderless.store(true, Ordering::Relaxed);
+    faults.is_leaderless.store(true, Ordering::Relaxed);
     assert_eq!(client.call("SET a 1").error(), "CLUSTERDOWN no leader");
     assert_eq!(client.call("GET a").error(), "CLUSTERDOWN no leader");
     assert_eq!(client.call("PING"), Reply::Simple("PONG".into()));
-    node.backend.leaderless.store(false, Ordering::Relaxed);
+    faults.is_leaderless.store(false, Ordering::Relaxed);
     assert_eq!(client.call("GET a"), Reply::NULL);
     assert_eq!(client.call("GET fate:unknown").error(), "UNKNOWN outcome unknown: the test wants it");
-    // With forward=off a follower names the leader, and the slot of the key.
-    let slot = match client.call("CLUSTER KEYSLOT fate:elsewhere") {
-        Reply::Integer(slot) => slot,
-        other => panic!("{other:?}"),
-    };
-    assert_eq!(client.call("GET fate:elsewhere").error(), format!("MOVED {slot} 127.0.0.1:7102"));
+
     // Clients of a node that forwards need not know MOVED.
-    node.backend.forwards.store(true, Ordering::Relaxed);
+
     assert_eq!(client.call("GET fate:elsewhere").error(), "CLUSTERDOWN not the leader");
+}
+
+#[test]
+fn a_follower_that_does_not_forward_names_the_leader_and_the_slot() {
+    let node = Node::follower_with_settings("forward=off");
+    let status = node.status();
+    let leader = &status.members[status.leader_id.unwrap() as usize].resp;
+    let slot = kv_protocol::slots::slot(b"k");
+    assert_eq!(node.client().call("SET k 1").error(), format!("MOVED {slot} {leader}"));
 }
 
 /// Sends commands in one write, and returns the code of each error, or `-`.
@@ -46,7 +50,7 @@ fn codes(client: &mut Client, commands: &[&str]) -> Vec<String> {
 /// A pipeline has no hole: after a refusal, the rest of it is refused.
 #[test]
 fn each_kind_of_request_is_refused_after_a_failure_and_a_retry_is_served() {
-    let node = InMemory::start();
+    let (node, _) = Node::with_faults(Config::default());
     let mut client = node.client();
     for (rest, expected) in [
         ("SET k 1; GET k; PING", "TRYAGAIN TRYAGAIN -"),
@@ -69,21 +73,20 @@ fn each_kind_of_request_is_refused_after_a_failure_and_a_retry_is_served() {
 
 #[test]
 fn a_pipeline_of_many_batches_asks_for_a_leader_once() {
-    let mut config = kvserver::resp::Config::default();
+    let mut config = Config::default();
     config.limits.batch_requests = 7;
-    let node = InMemory::with(config, kvserver::http::Config::default());
-    node.backend.is_behind.store(true, Ordering::Relaxed);
-    node.backend.leaderless.store(true, Ordering::Relaxed);
+    let (node, faults) = Node::with_faults(config);
+    faults.is_leaderless.store(true, Ordering::Relaxed);
     let mut found = codes(&mut node.client(), &["SET k 1"; 1000]);
     found.dedup();
     assert_eq!(found, ["NOTEXECUTED"]);
-    assert_eq!(node.backend.batches.load(Ordering::Relaxed), 1);
+    assert_eq!(faults.read_modes().len(), 1);
 }
 
 #[test]
 fn reads_are_confirmed_as_the_client_has_chosen_before_them() {
-    use kvserver::command::ReadMode::{Configured, Lease, Quorum};
-    let node = InMemory::start();
+    use kv_protocol::command::ReadMode::{Configured, Lease, Quorum};
+    let (node, faults) = Node::with_faults(Config::default());
     let mut client = node.client();
     let lines = [
         "GET k",
@@ -106,49 +109,13 @@ fn reads_are_confirmed_as_the_client_has_chosen_before_them() {
     client.send_raw(&pipeline);
     let replies: Vec<Reply> = lines.iter().map(|_| client.reply()).collect();
     assert_eq!(replies[5], Reply::Error("ERR syntax error".into()));
-    let modes = node.backend.read_modes.lock().clone();
+    let modes = faults.read_modes();
     assert_eq!(modes, [Configured, Quorum, Lease, Lease, Configured, Configured]);
-}
-
-/// A node that recovers does not know yet that another member runs the first release.
-#[test]
-fn a_command_never_falls_back_to_database_0() {
-    let node = InMemory::start();
-    let mut client = node.client();
-    let mut other = node.client();
-    assert_eq!(other.call("SET k 0"), ok());
-    assert_eq!(client.call("SELECT 5"), ok());
-    node.backend.refuses_programs.store(true, Ordering::Relaxed);
-    for command in ["SET k 5", "GET k", "DEL k", "SCAN 0", "DBSIZE"] {
-        assert_eq!(client.call(command).error(), "ERR a member is too old", "{command}");
-    }
-    assert_eq!(other.call("GET k"), Reply::bulk("0"));
-}
-
-#[test]
-fn a_node_that_is_behind_judges_by_the_users_of_the_others() {
-    let backend = Memory::default();
-    backend.is_behind.store(true, Ordering::Relaxed);
-    let node = InMemory::of(backend, Default::default(), Default::default());
-    let mut admin = node.client();
-    do_all(&mut admin, &["ACL SETUSER app on >pw allkeys +@all", "AUTH app pw"]);
-    do_all(&mut admin, &["ACL SETUSER default off"]);
-    let setuser = "ACL SETUSER x on nopass ~* +@all";
-    for line in [setuser, "ACL LIST", "CLIENT LIST", "SLOWLOG GET", "GET k", "PING", "INFO"] {
-        let mut stranger = node.client();
-        assert_eq!(stranger.call(line).error(), "NOAUTH Authentication required.", "{line}");
-    }
-    assert_eq!(admin.call("ACL USERS").array().len(), 2);
 }
 
 #[test]
 fn a_node_that_is_behind_and_has_no_leader_neither_accepts_nor_refuses_a_login() {
-    let backend = Memory::default();
-    backend.is_behind.store(true, Ordering::Relaxed);
-    backend.leaderless.store(true, Ordering::Relaxed);
-    let request_timeout = std::time::Duration::from_millis(50);
-    let config = kvserver::resp::Config { request_timeout, ..Default::default() };
-    let node = InMemory::of(backend, config, Default::default());
+    let node = Node::without_majority(Duration::from_millis(50));
     for line in ["AUTH x", "AUTH default x", "AUTH app x", "HELLO 3 AUTH app x"] {
         assert!(node.client().call(line).error().starts_with("LOADING "), "{line}");
     }

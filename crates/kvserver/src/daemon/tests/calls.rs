@@ -1,0 +1,70 @@
+//! Short forms of the calls that the listeners and the peer port make to a node.
+
+use std::time::Instant;
+
+use kv_node::group::Answer;
+use kv_node::shards::Port;
+use kv_protocol::command::{Error, KeyPage, NodeStatus, Program, ReadMode, Request};
+use kv_protocol::slots::FIRST_SHARD;
+
+use crate::daemon::Node;
+
+impl Node {
+    /// Executes all requests of a batch.
+    pub(super) fn execute(&self, batch: Vec<Request>, deadline: Instant) -> Vec<Answer<Request>> {
+        let reply_bytes = self.config.settings.reply_bytes();
+        let mut answers = Vec::new();
+        while answers.len() < batch.len() {
+            let rest = &batch[answers.len()..];
+            answers.extend(self.execute_some(rest, deadline, reply_bytes, ReadMode::Configured));
+        }
+        answers
+    }
+
+    /// Executes the first requests of a batch, whose answers have about `reply_bytes`.
+    pub(super) fn execute_some(
+        &self,
+        batch: &[Request],
+        deadline: Instant,
+        reply_bytes: usize,
+        mode: ReadMode,
+    ) -> Vec<Answer<Request>> {
+        self.service.clerks.route_requests(batch, FIRST_SHARD, self.api.options(deadline, reply_bytes, mode))
+    }
+
+    pub(super) fn scan(
+        &self,
+        from: u64,
+        limit: u32,
+        deadline: Instant,
+        mode: ReadMode,
+    ) -> Result<KeyPage, Error> {
+        self.service.scanner.scan_keys(from, limit, self.api.options(deadline, 1, mode))
+    }
+
+    pub(super) fn run(
+        &self,
+        programs: &[Program],
+        deadline: Instant,
+        reply_bytes: usize,
+        mode: ReadMode,
+    ) -> Vec<Answer<Program>> {
+        self.api.run(programs, &self.api.options(deadline, reply_bytes, mode), Port::Plain).into_vec()
+    }
+
+    pub(super) fn takes_programs(&self) -> bool {
+        self.group.versions.all_understand(Program::SINCE)
+    }
+
+    pub(super) fn status(&self) -> NodeStatus {
+        self.api.status()
+    }
+
+    pub(super) fn metrics(&self, out: &mut String) {
+        self.api.metrics(out);
+    }
+
+    pub(super) fn ready(&self) -> Result<(), String> {
+        self.api.ready()
+    }
+}
