@@ -152,7 +152,7 @@ class Nodes(contextlib.AbstractContextManager["Nodes"]):
         self.folder = folder
         self.addresses = dict(addresses)
         self.settings = dict(settings)
-        self.data = data or folder / "data"
+        self.data = (data or folder / "data").absolute()
         self.conf = folder / "cluster.conf"
         # The nodes that should be running.
         self.processes: dict[int, Process] = {}
@@ -169,12 +169,14 @@ class Nodes(contextlib.AbstractContextManager["Nodes"]):
         is_local = all(ipaddress.ip_address(address.ip).is_loopback for address in self.addresses.values())
         settings: dict[str, object] = {} if is_local else {"protected_mode": "off"}
         settings |= self.settings | settings_of(*further_lines)
+        # kvctl finds the cluster secret of the nodes in the data directory that this file names.
+        settings["data"] = self.data
         for id, address in self.addresses.items():
             settings |= address.settings(id)
         self.conf.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
 
     def command(self, id: int) -> list[object]:
-        return [self.program, "--id", id, "-f", self.conf, "--data", self.data]
+        return [self.program, "--id", id, "-f", self.conf]
 
     def log(self, id: int) -> Path:
         return self.folder / f"node-{id}.log"
@@ -187,8 +189,7 @@ class Nodes(contextlib.AbstractContextManager["Nodes"]):
     @contextlib.contextmanager
     def supervised(self, *flags: object, **options: Any) -> Iterator[Process]:
         """Runs all nodes under `kvserver cluster`, whose log is that of node 0. Returns when the cluster serves."""
-        command = [self.program, "cluster", "-f", self.conf, "--data", self.data, *flags]
-        self.processes[0] = supervisor = spawn(command, self.log(0), **options)
+        self.processes[0] = supervisor = spawn([self.program, "cluster", "-f", self.conf, *flags], self.log(0), **options)
         try:
             self.wait("the start of the cluster", lambda: "Ctrl-C stops all nodes" in self.log(0).read_text())
             yield supervisor
