@@ -86,11 +86,10 @@ impl<'a> Nodes<'a> {
         Ok(Answer::NotReady(serde_json::from_str(&page).unwrap_or_default()))
     }
 
-    /// Returns the verdict of the node at `address`; `None` if its version has none.
-    pub async fn verdict(&self, address: IpAddr) -> Result<Option<Verdict>, String> {
+    /// Returns the verdict of the node at `address`.
+    pub async fn verdict(&self, address: IpAddr) -> Result<Verdict, String> {
         match self.page(&self.client(address).map_err(describe)?, "/verdict", VERDICT_TIMEOUT).await? {
-            Ok(page) => serde_json::from_str(&page).map(Some).map_err(|error| error.to_string()),
-            Err(StatusCode::NOT_FOUND) => Ok(None),
+            Ok(page) => serde_json::from_str(&page).map_err(|error| error.to_string()),
             Err(code) => Err(format!("/verdict answers {code}")),
         }
     }

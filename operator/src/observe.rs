@@ -25,7 +25,7 @@ use crate::error::Error;
 use crate::nodes::{Answer, Credentials, Metrics, Nodes};
 use crate::overlay::NODE_CONTAINER;
 use crate::verdict::{self, NodeStatus};
-use crate::{capacity, obstacles, pod, ports};
+use crate::{capacity, obstacles, pod};
 
 /// How long the volumes of a removed shard are kept.
 const KEEP_RETIRED: SignedDuration = SignedDuration::from_hours(24);
@@ -45,8 +45,6 @@ pub struct Observation {
     pub obsolete_jobs: Vec<Job>,
     /// Why a leader that serves its metrics does not answer `kvctl`.
     pub problem: Option<Error>,
-    /// Whether a ready node runs a release without strict ports.
-    pub lacks_strict_ports: bool,
 }
 
 impl Observation {
@@ -186,8 +184,6 @@ pub async fn store(cluster: &Cluster<'_>, nodes: &Nodes<'_>, samples: &mut Sampl
         let pod = shard.pods.entry(node).or_default();
         match answer {
             Ok(Answer::Ready(metrics)) => {
-                seen.lacks_strict_ports |=
-                    metrics.label("kv_build_info", "version").is_some_and(ports::lacks_strict_ports);
                 shard.has_cross_slot_commands |= metrics.value("kv_cross_slot_commands_total") > Some(0.0);
                 let clients =
                     metrics.series("kv_connections").filter(|(labels, _)| !labels.contains("door=\"http\""));
@@ -219,8 +215,8 @@ pub async fn store(cluster: &Cluster<'_>, nodes: &Nodes<'_>, samples: &mut Sampl
         let listed = seen.state.map.as_ref().and_then(|map| map.shards.get(&id));
         let store_id = listed.map(|it| it.store_id).or((id == 0).then_some(0));
         if let Some((node, store_id)) = own.keys().next().zip(store_id).filter(|_| !shard.says_no_majority) {
-            let verdict = nodes.verdict(addresses[&(id, *node)]).await.ok().flatten();
-            shard.says_no_majority = verdict.is_some_and(|verdict| verdict.lacks_quorum(store_id));
+            let verdict = nodes.verdict(addresses[&(id, *node)]).await;
+            shard.says_no_majority = verdict.is_ok_and(|verdict| verdict.lacks_quorum(store_id));
         }
         // A pod on a dead machine seems to run, but soon is not ready. Then the others know better.
         if shard.says_no_majority && !shard.pods.values().any(|pod| pod.passes_probe) {
@@ -230,7 +226,7 @@ pub async fn store(cluster: &Cluster<'_>, nodes: &Nodes<'_>, samples: &mut Sampl
     let asked = seen.leaders.values().map(SocketAddr::ip).chain(reports.values().map(|it| it.address)).next();
     let Some(address) = asked else { return };
     let verdict = nodes.verdict(address).await;
-    let verdict = verdict.inspect_err(|error| tracing::debug!(%address, error, "no verdict")).ok().flatten();
+    let verdict = verdict.inspect_err(|error| tracing::debug!(%address, error, "no verdict")).ok();
     let in_metrics = reports.iter().flat_map(|((id, node), it)| verdict::in_metrics(*id, *node, &it.metrics));
     seen.state.problems = Some(verdict.map_or_else(|| in_metrics.collect(), verdict::Verdict::into_problems));
 }
@@ -335,9 +331,8 @@ async fn leader(
     let Some((key, Report { address, metrics })) = own().find(|(_, report)| leads(report)) else {
         return Ok(None);
     };
-    let too_old =
-        || Error::Invalid(format!("shard {id} reports no cluster number: the image needs version 0.3.0"));
-    let number = metrics.label("kv_cluster_info", "number").ok_or_else(too_old)?.to_owned();
+    let unnumbered = || Error::Invalid(format!("shard {id} reports no cluster number"));
+    let number = metrics.label("kv_cluster_info", "number").ok_or_else(unnumbered)?.to_owned();
     let address = SocketAddr::new(*address, PEER_PORT);
     let list: MemberList = nodes.kvctl(&address.to_string(), "member list").await?;
 

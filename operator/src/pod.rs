@@ -168,8 +168,8 @@ fn add_s3(pod: &mut Value, s3: Option<&S3>) {
     }
 }
 
-/// Leaves room for twice the data, as releases up to 0.4.0 need, and for the default budget, which
-/// is a quarter of the data.
+/// Leaves room for twice the data, and for the default budget, which is a quarter of the data. The
+/// result is an argument of the pods, so another formula would restart them.
 fn max_memory(limit: u64) -> u64 {
     let room = limit.saturating_sub(BASE_MEMORY_BYTES);
     let beside_least_budget = room.saturating_sub(MIN_BUDGET_BYTES) / 2;

@@ -3,8 +3,7 @@
 //! A new cluster has strict ports, and an existing cluster keeps its behaviour. The status and the
 //! claims record that default, and `settings.strict_ports` overrides it.
 //!
-//! The pods get the keys as variables. A tag may hide the release of an image, and an older node
-//! ignores an unknown variable, while an unknown flag would keep it from starting.
+//! The pods get the keys as variables, so that the flags of `settings` override them.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
@@ -82,19 +81,12 @@ pub async fn is_strict_by_default(cluster: &Cluster<'_>, status: &Status) -> Res
         return Ok(recorded);
     }
     let claims = cluster.api::<PersistentVolumeClaim>().list_metadata(&cluster.of_shards()).await?;
-    Ok(first_default(&cluster.spec.image, !status.shards.is_empty(), &claims.items))
+    Ok(first_default(!status.shards.is_empty(), &claims.items))
 }
 
-fn first_default(image: &str, has_shards: bool, claims: &[impl ResourceExt]) -> bool {
-    if has_shards || !claims.is_empty() {
-        return claims.iter().any(|claim| claim.annotations().contains_key(STRICT_PORTS));
-    }
-    !image.split(':').skip(1).any(lacks_strict_ports)
-}
-
-/// Whether a version or a tag is that of a supported release without the key `strict_ports`.
-pub fn lacks_strict_ports(version: &str) -> bool {
-    ["0.3.", "0.4."].iter().any(|release| version.trim_start_matches('v').starts_with(release))
+fn first_default(has_shards: bool, claims: &[impl ResourceExt]) -> bool {
+    let is_new = !has_shards && claims.is_empty();
+    is_new || claims.iter().any(|claim| claim.annotations().contains_key(STRICT_PORTS))
 }
 
 #[cfg(test)]
@@ -107,21 +99,15 @@ mod tests {
     }
 
     #[test]
-    fn only_a_new_cluster_with_a_new_image_gets_strict_ports() {
+    fn only_a_new_cluster_gets_strict_ports() {
         let claim = |notes| typed::<PersistentVolumeClaim>(json!({"metadata": {"annotations": notes}}));
-        for (image, has_shards, claims, expected) in [
-            ("kvserver:0.5.0", false, vec![], true),
-            ("10.0.4.1:5000/kvserver", false, vec![], true),
-            ("registry:5000/kvserver:0.4.0@sha256:00", false, vec![], false),
-            ("kvserver:0.5.0", true, vec![], false),
-            ("kvserver:0.5.0", false, vec![claim(json!({}))], false),
-            ("kvserver:0.5.0", false, vec![claim(json!({})), claim(json!({STRICT_PORTS: "true"}))], true),
+        for (has_shards, claims, expected) in [
+            (false, vec![], true),
+            (true, vec![], false),
+            (false, vec![claim(json!({}))], false),
+            (false, vec![claim(json!({})), claim(json!({STRICT_PORTS: "true"}))], true),
         ] {
-            assert_eq!(
-                first_default(image, has_shards, &claims),
-                expected,
-                "{image} {has_shards} {claims:?}"
-            );
+            assert_eq!(first_default(has_shards, &claims), expected, "{has_shards} {claims:?}");
         }
     }
 

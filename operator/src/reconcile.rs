@@ -149,9 +149,7 @@ async fn pass(
     if let Some(nodes) = &nodes {
         observe::store(cluster, nodes, &mut memory.samples, &mut seen).await;
     }
-    // The first nodes of a cluster show a release that the tag of their image does not name.
-    let has_old_founder = status.cluster_number.is_empty() && seen.lacks_strict_ports;
-    status.strict_ports_by_default = Some(cluster.has_strict_ports_by_default && !has_old_founder);
+    status.strict_ports_by_default = Some(cluster.has_strict_ports_by_default);
     seen.state.problems = seen.state.problems.take().map(|problems| memory.wording.steady(problems));
     seen.state.unapplied.clone_from(&memory.unapplied);
     let wish = cluster.resource.wish(capacity::of_template(&pod::extended_node(cluster, 0)));

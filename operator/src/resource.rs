@@ -70,7 +70,7 @@ const BUCKET_URL: &str = r"^s3://[^/?@:]+(/[^?]*)?(\?[^@]*)?$";
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Spec {
-    /// The image with kvserver and kvctl, version 0.3.0 or later.
+    /// The image with kvserver and kvctl, version 0.6.0 or later.
     #[schemars(length(min = 1))]
     pub image: String,
     /// Secrets for the registry of the image.
@@ -224,7 +224,7 @@ pub struct S3 {
     pub ca_secret: Option<String>,
 }
 
-/// The continuous archive. It needs an image of version 0.4.0 or later.
+/// The continuous archive.
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize)]
 pub struct Archive {
     /// s3://BUCKET/PREFIX, perhaps with ?region=REGION or ?endpoint=URL.

@@ -1,7 +1,6 @@
 //! What the nodes say: the problems of the store, and why a shard has no leader.
 //!
-//! Nodes of 0.3.0 have no `/verdict`. Their metrics and their notes stand in for it, and for one
-//! that does not arrive.
+//! If `/verdict` does not arrive, the metrics of the nodes stand in for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -67,29 +66,47 @@ pub fn in_metrics(id: ShardId, node: NodeId, metrics: &Metrics) -> impl Iterator
 pub struct NodeStatus {
     last_log_index: u64,
     note: String,
+    shortage: Option<Shortage>,
+}
+
+/// The data that a node waits for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+struct Shortage {
+    has_no_data: bool,
+    survivor: Option<NodeId>,
 }
 
 impl NodeStatus {
     /// Whether the node says that too few voters have their data.
     pub fn lacks_majority(&self) -> bool {
-        self.note.contains("voting nodes have theirs")
+        self.shortage().survivor.is_some()
     }
 
     /// Whether the node says that it has no data, and knows no group.
     pub fn is_empty(&self) -> bool {
-        let says = |words: &str| self.note.starts_with(words);
-        self.last_log_index == 0 && (says("this node has no data") || says("this node waits for a cluster"))
+        self.last_log_index == 0 && self.shortage().has_no_data
     }
 
-    fn advised_survivor(&self) -> Option<NodeId> {
-        let (before, _) = self.note.split_once(" and run `kvserver recover`")?;
-        before.rsplit_once("stop node ")?.1.parse().ok()
+    fn shortage(&self) -> Shortage {
+        self.shortage.unwrap_or_else(|| shortage_of_0_6(&self.note))
+    }
+}
+
+/// Reads the note of a node of 0.6.0, which has no field `shortage`. Delete this function when
+/// 0.6.0 is older than the previous release.
+fn shortage_of_0_6(note: &str) -> Shortage {
+    let advice = note.split_once(" and run `kvserver recover`");
+    Shortage {
+        has_no_data: note.starts_with("this node has no data")
+            || note.starts_with("this node waits for a cluster"),
+        survivor: advice.and_then(|(before, _)| before.rsplit_once("stop node ")?.1.parse().ok()),
     }
 }
 
 /// The node that the nodes of a shard advise to recover, if they agree and it answers.
 pub fn survivor(statuses: &BTreeMap<NodeId, &NodeStatus>) -> Option<Survivor> {
-    let named: BTreeSet<NodeId> = statuses.values().filter_map(|it| it.advised_survivor()).collect();
+    let named: BTreeSet<NodeId> = statuses.values().filter_map(|it| it.shortage().survivor).collect();
     let node = *named.first().filter(|_| named.len() == 1)?;
     Some(Survivor { node, index: statuses.get(&node)?.last_log_index })
 }
@@ -109,14 +126,25 @@ impl Wording {
 
 #[cfg(test)]
 mod tests {
-    use super::{NodeStatus, Survivor, survivor};
+    use serde_json::json;
+
+    use super::{NodeStatus, Shortage, Survivor, survivor};
+    use crate::objects::typed;
+
+    #[test]
+    fn the_note_counts_only_if_a_node_has_no_field_for_its_shortage() {
+        let note = "this node has no data: stop node 2 and run `kvserver recover` there";
+        let of_0_6: NodeStatus = typed(json!({"note": note}));
+        assert_eq!(of_0_6.shortage(), Shortage { has_no_data: true, survivor: Some(2) });
+        let present: NodeStatus =
+            typed(json!({"note": note, "shortage": {"has_no_data": false, "survivor": null}}));
+        assert!(!present.is_empty() && !present.lacks_majority());
+    }
 
     #[test]
     fn a_survivor_is_named_only_if_the_nodes_agree() {
-        let naming = |node: u32| NodeStatus {
-            last_log_index: 7,
-            note: format!("to go on with what is left, stop node {node} and run `kvserver recover` there"),
-        };
+        let naming =
+            |node: u32| typed::<NodeStatus>(json!({"last_log_index": 7, "shortage": {"survivor": node}}));
         let (one, two) = (naming(1), naming(2));
         assert_eq!(survivor(&[(0, &one), (1, &one)].into()), Some(Survivor { node: 1, index: 7 }));
         assert_eq!(survivor(&[(1, &one), (2, &two)].into()), None);

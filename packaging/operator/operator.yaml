@@ -202,7 +202,7 @@ spec:
                 minimum: 60.0
                 type: integer
               image:
-                description: The image with kvserver and kvctl, version 0.3.0 or later.
+                description: The image with kvserver and kvctl, version 0.6.0 or later.
                 minLength: 1
                 type: string
               imagePullSecrets:
@@ -3795,7 +3795,7 @@ metadata:
     app.kubernetes.io/instance: moon-operator
 spec:
   replicas: 1
-  # An operator of 0.3.0 ignores the Lease, so it must stop before a newer one starts.
+  # The old pod releases the Lease before the new one starts.
   strategy:
     type: Recreate
   selector:

@@ -197,7 +197,7 @@ spec:
                 minimum: 60.0
                 type: integer
               image:
-                description: The image with kvserver and kvctl, version 0.3.0 or later.
+                description: The image with kvserver and kvctl, version 0.6.0 or later.
                 minLength: 1
                 type: string
               imagePullSecrets:

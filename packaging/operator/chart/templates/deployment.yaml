@@ -8,7 +8,7 @@ metadata:
     app.kubernetes.io/instance: {{ .Release.Name }}
 spec:
   replicas: {{ hasKey .Values "replicas" | ternary .Values.replicas 1 }}
-  # An operator of 0.3.0 ignores the Lease, so it must stop before a newer one starts.
+  # The old pod releases the Lease before the new one starts.
   strategy:
     type: Recreate
   selector:
