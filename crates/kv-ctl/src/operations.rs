@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_client::{Operation, Transaction};
 use kv_protocol::command::{Relation, Test};
-use kv_protocol::text::from_utf16;
+use kv_protocol::text::{decode_whole, is_utf16};
 
 /// Help for the operations.
 pub(crate) const OPERATIONS: &str = "Operations, one a line:\n  \
@@ -124,8 +124,7 @@ fn lines(text: &[u8]) -> impl Iterator<Item = (usize, Result<Vec<Bytes>, String>
 /// Returns lines as they arrive, whether they end with LF, CRLF or CR. UTF-16 becomes UTF-8, and is
 /// read to its end first.
 pub(crate) fn read_lines<'a>(mut input: impl BufRead + 'a) -> impl Iterator<Item = io::Result<Vec<u8>>> + 'a {
-    let is_utf16 = input.fill_buf().is_ok_and(|start| from_utf16(&start[..start.len().min(2)]).is_some());
-    let lines: Box<dyn Iterator<Item = io::Result<Vec<u8>>>> = if is_utf16 {
+    let lines: Box<dyn Iterator<Item = io::Result<Vec<u8>>>> = if input.fill_buf().is_ok_and(is_utf16) {
         let mut bytes = Vec::new();
         match input.read_to_end(&mut bytes).and_then(|_| whole_utf16(&bytes)) {
             Ok(text) => Box::new(io::Cursor::new(text).split(b'\n')),
@@ -142,11 +141,9 @@ pub(crate) fn read_lines<'a>(mut input: impl BufRead + 'a) -> impl Iterator<Item
 
 /// Decodes UTF-16. A damaged character would change a value, so it is an error.
 fn whole_utf16(bytes: &[u8]) -> io::Result<String> {
-    let text = from_utf16(bytes).unwrap_or_default();
-    let spelled = bytes.chunks(2).filter(|unit| matches!(unit, [0xfd, 0xff] | [0xff, 0xfd])).count();
-    let is_whole =
-        bytes.len().is_multiple_of(2) && text.matches(char::REPLACEMENT_CHARACTER).count() <= spelled;
-    if is_whole { Ok(text) } else { Err(io::Error::other("the text is UTF-16 with a damaged character")) }
+    decode_whole(bytes)
+        .map(String::from)
+        .ok_or_else(|| io::Error::other("the text is UTF-16 with a damaged character"))
 }
 
 /// Splits at each CR that ends a line. One between quotes belongs to a value.
