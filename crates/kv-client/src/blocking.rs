@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_rpc::tls::ClientTls;
-use fiber_runtime::Runtime;
+use fiber_runtime::{Builder, Runtime};
 use kv_protocol::command::{Change, NodeStatus, ReadMode, Reply, ScanPage};
 
 use super::{
@@ -53,8 +53,20 @@ impl BlockingClerk {
         tls: Option<ClientTls>,
         credentials: Credentials,
     ) -> io::Result<BlockingClerk> {
+        BlockingClerk::with_builder(Runtime::builder(), endpoints, config, tls, credentials)
+    }
+
+    /// As [`BlockingClerk::with_credentials`], with further settings of the runtime.
+    #[doc(hidden)]
+    pub fn with_builder(
+        builder: Builder,
+        endpoints: Vec<SocketAddr>,
+        config: ClerkConfig,
+        tls: Option<ClientTls>,
+        credentials: Credentials,
+    ) -> io::Result<BlockingClerk> {
         // The profile is that of the calling program, which a client library must not refuse.
-        let builder = Runtime::builder().workers(1).name("clerk").allow_panic_abort(true);
+        let builder = builder.workers(1).name("clerk").allow_panic_abort(true);
         let runtime = crate::runtime::start(builder)?;
         let clerk = runtime.block_on(move || Clerk::with_credentials(endpoints, config, tls, credentials))?;
         Ok(BlockingClerk { clerk, runtime })

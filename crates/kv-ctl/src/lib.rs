@@ -196,7 +196,9 @@ impl Session {
         }
         let config = ClerkConfig { timeout, ..ClerkConfig::default() };
         let credentials = arguments.login.load(conf.as_ref()).map_err(CtlError::Start)?;
-        let clerk = BlockingClerk::with_credentials(
+        let clerk = BlockingClerk::with_builder(
+            // A command may wait for a slow terminal or disk. Its user needs no report of that.
+            fiber_runtime::Runtime::builder().hog_limit(Duration::ZERO),
             addresses(&endpoints).map_err(CtlError::Start)?,
             config,
             tls,

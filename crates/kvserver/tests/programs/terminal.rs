@@ -57,6 +57,28 @@ fn a_terminal_gets_sentences_and_a_pipe_gets_bare_values() {
 }
 
 #[test]
+fn a_watch_at_a_slow_terminal_prints_only_the_changes() {
+    let fixture = Fixture::new(1, "");
+    let _node = fixture.start_quietly("0");
+    fixture.wait_until_served();
+    let value = "v".repeat(100_000);
+    for key in ["k1", "k2", "k3", "k4"] {
+        assert!(fixture.kvctl(&["put", key, &value]).status.success());
+    }
+    let mut command = Command::new("script");
+    command.args(["-qec", r#"exec "$KVCTL" -f test.conf watch --prefix k --from 1 2>errors"#, "/dev/null"]);
+    command.env("KVCTL", kvctl_path()).env("SHELL", "/bin/sh").current_dir(fixture.folder.path());
+    let mut script = Guard::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
+    let mut screen = BufReader::new(script.0.stdout.take().unwrap());
+    assert!(!screen.fill_buf().unwrap().is_empty());
+    // The terminal is slow: it takes nothing for longer than the runtime tolerates in silence.
+    std::thread::sleep(Duration::from_secs(1));
+    assert!(screen.lines().any(|line| line.unwrap().contains("\tset\tk4\t")));
+    let errors = std::fs::read_to_string(fixture.folder.path().join("errors")).unwrap();
+    assert_eq!(errors, "kvctl: watching from revision 1\n");
+}
+
+#[test]
 fn an_error_has_the_address_the_last_cause_and_the_remedy() {
     let closed = format!("127.0.0.1:{}", free_ports(1)[0]);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
