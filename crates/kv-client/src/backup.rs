@@ -1,6 +1,8 @@
 //! Reads all keys of a cluster, and asks how many it can hold.
 
-use fiber_rpc::CallError;
+use std::time::{Duration, Instant};
+
+use fiber_rpc::{CallError, Channel};
 use fiber_runtime::time;
 use kv_protocol::command::backend::Capacity;
 use kv_protocol::wire::Extent;
@@ -81,26 +83,20 @@ impl Clerk {
         struct Answer {
             capacity: Capacity,
         }
-        let mut attempts = self.attempts();
-        loop {
-            let deadline = attempts.deadline.min(time::now() + self.shared.config.attempt_timeout);
-            match self
-                .shared
-                .endpoints
-                .ask(|channel| KvClient::new(channel).status(&StatusRequest {}, deadline))
-            {
-                Ok(status) => {
-                    let answer = serde_json::from_str(&status.json).map(|Answer { capacity }| capacity);
-                    return answer.map_err(|error| ClerkError::Invalid {
-                        message: format!("the node reports no limits: {error}"),
-                    });
-                }
-                Err(error) => attempts.note_silence(error.to_string()),
-            }
-            if !attempts.pause() {
-                return Err(ClerkError::NotAppended { reason: attempts.reason });
-            }
-        }
+        let ask = |channel, deadline| KvClient::new(channel).status(&StatusRequest {}, deadline);
+        let status = self.ask_any(self.shared.config.attempt_timeout, ask)?;
+        let answer = serde_json::from_str(&status.json).map(|Answer { capacity }| capacity);
+        answer
+            .map_err(|error| ClerkError::Invalid { message: format!("the node reports no limits: {error}") })
+    }
+
+    /// Asks a node whether its configuration has a password.
+    ///
+    /// # Errors
+    /// No node answers.
+    #[doc(hidden)]
+    pub fn has_conf_password(&self) -> Result<bool, ClerkError> {
+        Ok(self.ask_any(self.shared.config.attempt_timeout, shards::describe)?.has_password)
     }
 
     /// Whether the cluster has shards, and these with their slots, memory and limits. A cluster
@@ -110,12 +106,22 @@ impl Clerk {
     /// No node answers.
     #[doc(hidden)]
     pub fn shard_capacities(&self) -> Result<(bool, Vec<Listed>), ClerkError> {
+        // The node waits for shards that are down.
+        let report = self.ask_any(self.shared.config.timeout / 2, shards::list)?;
+        Ok((report.enabled, report.shards))
+    }
+
+    /// Asks one node after the other, each for at most `timeout`, until one answers.
+    fn ask_any<T>(
+        &self,
+        timeout: Duration,
+        ask: impl Fn(Channel, Instant) -> Result<T, CallError>,
+    ) -> Result<T, ClerkError> {
         let mut attempts = self.attempts();
         loop {
-            // The node waits for shards that are down.
-            let deadline = attempts.deadline.min(time::now() + self.shared.config.timeout / 2);
-            match self.shared.endpoints.ask(|channel| shards::list(channel, deadline)) {
-                Ok(report) => return Ok((report.enabled, report.shards)),
+            let deadline = attempts.deadline.min(time::now() + timeout);
+            match self.shared.endpoints.ask(|channel| ask(channel, deadline)) {
+                Ok(answer) => return Ok(answer),
                 Err(error) => attempts.note_silence(error.to_string()),
             }
             if !attempts.pause() {

@@ -370,7 +370,7 @@ fn show(output: &Output, report: &Report) {
     let titles = ["shard", "cluster", "slots", "ranges", "keys", "memory", "leader", "nodes"];
     let rows: Vec<_> = [titles.map(str::to_owned)].into_iter().chain(report.shards.iter().map(row)).collect();
     output.table(&rows, &["nodes", "ranges", "cluster"]);
-    notes(report).iter().for_each(|note| output.line(note.as_bytes()));
+    notes(report, true).iter().for_each(|note| output.line(note.as_bytes()));
 }
 
 fn row(shard: &Listed) -> [String; 8] {
@@ -393,7 +393,7 @@ fn row(shard: &Listed) -> [String; 8] {
 }
 
 /// Returns lines about what is left to do.
-pub(crate) fn notes(report: &Report) -> Vec<String> {
+pub(crate) fn notes(report: &Report, advises_recovery: bool) -> Vec<String> {
     let mut notes = Vec::new();
     if !report.enabled {
         notes.push("sharding is off: `kvctl shard enable` turns it on".to_owned());
@@ -427,7 +427,7 @@ pub(crate) fn notes(report: &Report) -> Vec<String> {
     let is_explained = |id| report.breaches.iter().any(|it| it.shard == id && it.kind != BreachKind::Fenced);
     let silent =
         report.shards.iter().filter(|it| report.enabled && it.leader.is_none() && !is_explained(it.id));
-    notes.extend(silent.map(|shard| silence(shard.id)));
+    notes.extend(silent.filter(|_| advises_recovery).map(|shard| silence(shard.id)));
     if !report.problem.is_empty() && report.breaches.iter().all(|it| it.message != report.problem) {
         notes.push(format!("problem: {}", report.problem));
     }

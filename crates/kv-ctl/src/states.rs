@@ -5,7 +5,6 @@ use std::io;
 use kv_node::peers::full_status::FullStatus;
 use kv_process::background::Job;
 use kv_protocol::command::{Health, NodeStatus, Role};
-use kv_protocol::slots::silence;
 use kv_protocol::wire::hot_keys::KeyTotals;
 use kv_protocol::wire::shards::Listed;
 use kv_transfer::{say, terminal};
@@ -92,11 +91,8 @@ impl Output {
             table(survey)?;
         }
         let Some(report) = &surveys.report else { return Ok(()) };
-        let mut notes = shards::notes(report);
-        // These advise a recovery also if nodes are only off. `kvctl shard list` has them.
-        if self.is_terminal() {
-            notes.retain(|note| report.shards.iter().all(|shard| *note != silence(shard.id)));
-        }
+        // A recovery loses writes if nodes are only off. `kvctl shard list` has that advice.
+        let notes = shards::notes(report, !self.is_terminal());
         notes.iter().try_for_each(|note| self.write(note.as_bytes()))
     }
 

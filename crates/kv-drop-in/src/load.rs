@@ -25,7 +25,7 @@ use kv_store::acl::{DEFAULT, record};
 use kv_transfer::append_only::{self, Rules};
 use kv_transfer::candidates::Candidates;
 use kv_transfer::import::import_rdb;
-use kv_transfer::load::{Loaded, Policy};
+use kv_transfer::load::{LoadError, Loaded, Policy};
 
 use crate::found::{self, Found, Source, Step};
 use crate::plan::{CONF_NAME, HEADER, Plan};
@@ -76,12 +76,11 @@ impl Start {
             self.record(&ledger)?;
             lifecycle.admit();
             tracing::info!(target: "kvserver::redis_server::load", file = %self.name(source), "importing");
-            let keys = self.open(source).map_err(explain)?;
+            let keys = self.open(source)?;
             passed_over = self.passed_over(source, &keys, &ledger)?;
             ledger.is_importing = true;
             self.record(&ledger)?;
-            self.import(node, keys)
-                .map_err(|problem| format!("{}: {}", self.name(source), explain(problem)))?;
+            self.import(node, keys).map_err(|problem| format!("{}: {problem}", self.name(source)))?;
         }
         offload(|| self.found.check_unchanged())?;
         // Redis may start as soon as the port is closed, so no file changes after the last save.
@@ -251,7 +250,7 @@ impl Start {
         on_thread(move || {
             let keys = tempfile::tempfile_in(&directory);
             let keys = keys.map_err(|error| format!("cannot write in {}: {error}", directory.display()))?;
-            let warnings = append_only::replay(append_only::open(&files)?, rules, &keys)?;
+            let warnings = append_only::replay(append_only::open(&files)?, rules, &keys).map_err(explain)?;
             warnings
                 .iter()
                 .for_each(|warning| tracing::warn!(target: "kvserver::redis_server::load", "{warning}"));
@@ -363,30 +362,32 @@ fn import_through_peer_port(config: &Config, file: &File) -> Result<Loaded, Stri
         BlockingClerk::with_credentials(look_up(&own.rpc)?, ClerkConfig::default(), tls, secret)
     };
     let clerk = connect().map_err(|error| format!("cannot start the import: {error}"))?;
-    import_rdb(&clerk, file, Policy::at_start())?
+    import_rdb(&clerk, file, Policy::at_start())
+        .map_err(explain)?
         .ok_or_else(|| "it has commands: name it in appendfilename, and set appendonly yes".to_owned())
 }
 
-/// Replaces the advice for `kvctl` in an error by that for `redis-server`.
-fn explain(problem: String) -> String {
-    let problem = problem.split(". The cluster has a part").next().unwrap_or_default();
-    match problem.split_once("; --skip-others") {
-        Some((reason, _)) => {
-            let is_too_long = reason.contains("a value longer") || reason.contains("too large");
-            let limit = if is_too_long {
+/// Returns the text of an error with the advice for `redis-server` in place of that for `kvctl`.
+fn explain(error: LoadError) -> String {
+    match error {
+        LoadError::Unfit { keys, has_long_values } => {
+            let limit = if has_long_values {
                 " proto-max-bulk-len raises the limit of values to at most 31mb."
             } else {
                 ""
             };
             format!(
-                "{reason}.{limit} To leave such keys out, move the RDB file and any append-only files away, \
-                 start again, and run `kvctl -f {CONF_NAME} import --skip-others PATH`"
+                "nothing is written, because the cluster cannot hold {keys}.{limit} To leave such keys out, move \
+                 the RDB file and any append-only files away, start again, and run \
+                 `kvctl -f {CONF_NAME} import --skip-others PATH`"
             )
         }
-        None if problem.contains("max_memory") || problem.contains("OOM") => format!(
-            "{problem}. Raise maxmemory above what the keys need, or set a maxmemory-policy that evicts keys"
+        LoadError::OutOfMemory(problem) => format!(
+            "{}. Raise maxmemory above what the keys need, or set a maxmemory-policy that evicts keys",
+            problem.trim_end_matches('.')
         ),
-        None => problem.to_owned(),
+        LoadError::Interrupted { cause, .. } => explain(*cause),
+        LoadError::Other(problem) => problem,
     }
 }
 

@@ -21,6 +21,7 @@ use kv_store::redis::renames::Renames;
 use kv_store::replication::append_only::AofError;
 
 use crate::files;
+use crate::load::LoadError;
 use crate::progress::Progress;
 use crate::servers::ONE_SHARD;
 
@@ -99,7 +100,7 @@ pub(crate) fn find(source: &Path) -> Result<Option<AppendOnly>, String> {
 ///
 /// # Errors
 /// Names the file, the offset and the remedy.
-pub fn replay(files: Files, rules: Rules, out: &File) -> Result<Vec<String>, String> {
+pub fn replay(files: Files, rules: Rules, out: &File) -> Result<Vec<String>, LoadError> {
     let mut replay = Replay::new(CLOCK, rules.renames);
     let mut warnings = Vec::new();
     for (index, (path, file)) in files.iter().enumerate() {
@@ -126,18 +127,16 @@ pub fn replay(files: Files, rules: Rules, out: &File) -> Result<Vec<String>, Str
         if end >= length {
             continue;
         } else if index + 1 < files.len() {
-            return Err(format!("{torn}, and is not the last file. Restore it from a backup"));
+            return Err(format!("{torn}, and is not the last file. Restore it from a backup").into());
         } else if rules.refuses_torn_tail {
-            return Err(format!("{torn}. Set aof-load-truncated yes to leave that write out"));
+            return Err(format!("{torn}. Set aof-load-truncated yes to leave that write out").into());
         }
         warnings.push(format!("{torn}: its {} bytes are left out", length - end));
     }
     for (reason, count) in replay.left_out() {
         let others = format!("keys or writes {reason} ({count} in the append-only files)");
         if !rules.skips_others {
-            return Err(format!(
-                "the cluster cannot hold {others}. {REWRITE}; --skip-others leaves them out"
-            ));
+            return Err(LoadError::Unfit { keys: format!("{others}. {REWRITE}"), has_long_values: false });
         }
         warnings.push(format!("left out: {others}"));
     }

@@ -13,7 +13,7 @@ use kv_store::keyspace::Totals;
 use kv_values::rdb::{Part, RdbError, Reader};
 
 use crate::append_only::{self, Rules};
-use crate::load::{Expiry, Loaded, Loader, Policy, Preflight, Size};
+use crate::load::{Expiry, LoadError, Loaded, Loader, Policy, Preflight, Size};
 use crate::progress::Progress;
 use crate::servers::ONE_SHARD;
 use crate::{backup, files};
@@ -81,7 +81,7 @@ fn lengths(paths: &[PathBuf]) -> Vec<Option<u64>> {
 }
 
 /// As [`import_files`], for an RDB file. Writes nothing and returns `None` if it has commands.
-pub fn import_rdb(clerk: &BlockingClerk, file: &File, policy: Policy) -> Result<Option<Loaded>, String> {
+pub fn import_rdb(clerk: &BlockingClerk, file: &File, policy: Policy) -> Result<Option<Loaded>, LoadError> {
     let file = file.try_clone().map_err(|error| error.to_string())?;
     clerk.run(move |clerk| {
         let mut preflight = Preflight::begin(clerk)?;
@@ -111,21 +111,21 @@ pub(crate) fn check_part(preflight: &mut Preflight, part: Part) -> Result<(), St
     Ok(())
 }
 
-pub(crate) fn load_part(loader: &mut Loader<'_>, part: Part) -> Result<(), String> {
+pub(crate) fn load_part(loader: &mut Loader<'_>, part: Part) -> Result<(), LoadError> {
     let Part::Key { database, key, value, deadline } = part else { return Ok(()) };
     loader.key(database, key.into(), value, deadline.map_or(Expiry::Never, Expiry::At))
 }
 
 /// Gives `take` all parts of a file. Returns the database in which the stream of a master goes on.
-pub(crate) fn read(file: &File, take: impl FnMut(Part) -> Result<(), String>) -> Result<u64, String> {
-    read_until_commands(file, take)?.ok_or_else(|| RdbError::Commands.to_string())
+pub(crate) fn read<E: From<String>>(file: &File, take: impl FnMut(Part) -> Result<(), E>) -> Result<u64, E> {
+    read_until_commands(file, take)?.ok_or_else(|| RdbError::Commands.to_string().into())
 }
 
 /// As [`read`]. Returns `None` for an append-only file.
-fn read_until_commands(
+fn read_until_commands<E: From<String>>(
     mut file: &File,
-    mut take: impl FnMut(Part) -> Result<(), String>,
-) -> Result<Option<u64>, String> {
+    mut take: impl FnMut(Part) -> Result<(), E>,
+) -> Result<Option<u64>, E> {
     let length = file.rewind().and_then(|()| file.metadata()).map_err(|error| error.to_string())?.len();
     let explain = |error: RdbError| match error {
         RdbError::Commands if matches!(Totals::of_file(file), Ok(Some(_))) => {
@@ -139,14 +139,14 @@ fn read_until_commands(
     };
     let mut reader = match Reader::new(BufReader::with_capacity(READ_BYTES, file)) {
         Ok(reader) => reader,
-        Err(error) => return explain(error),
+        Err(error) => return Ok(explain(error)?),
     };
     let mut progress = Progress::new();
     loop {
         match reader.next() {
             Ok(Some(part)) => take(part)?,
             Ok(None) => return Ok(Some(reader.stream_database)),
-            Err(error) => return explain(error),
+            Err(error) => return Ok(explain(error)?),
         }
         progress.bytes(reader.position(), Some(length));
         fiber_runtime::yield_now();

@@ -12,7 +12,9 @@ use clap::Args;
 use fiber_rpc::tls::ClientTls;
 use fiber_runtime::time;
 use kv_process::net::stream::Stream;
+use percent_encoding::percent_decode_str;
 use redis::{Cmd, FromRedisValue, Parser, Value, cmd};
+use url::{Host, Url};
 
 /// How long the server may take to accept a connection, and for each part of a reply.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -117,51 +119,40 @@ impl ServerAddress {
     pub fn read(url: &str, tls: &TlsFiles) -> Result<ServerAddress, String> {
         let form =
             "the URL of a server is redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], or rediss:// for TLS";
-        let (is_encrypted, rest) = match url.split_once("://") {
-            Some(("redis", rest)) => (false, rest),
-            Some(("rediss", rest)) => (true, rest),
-            _ => return Err(form.to_owned()),
-        };
+        let (scheme, rest) =
+            url.split_once("://").filter(|(scheme, _)| ["redis", "rediss"].contains(scheme)).ok_or(form)?;
+        // The login is taken off first, because a password may have `/`, `?` and `#` unescaped.
         let (login, address) =
             rest.rsplit_once('@').map_or((None, rest), |(login, address)| (Some(login), address));
-        let (address, database) = address.split_once('/').unwrap_or((address, ""));
-        let database = match database {
+        let url = Url::parse(&format!("{scheme}://{address}")).ok();
+        let url = url
+            .filter(|url| url.query().or(url.fragment()).is_none() && url.port() != Some(0))
+            .ok_or(form)?;
+        let host = match url.host().ok_or(form)? {
+            Host::Ipv6(address) => address.to_string(),
+            host => host.to_string(),
+        };
+        let database = match url.path().trim_start_matches('/') {
             "" => None,
             number => Some(number.parse().map_err(|_| format!("the database is not a number; {form}"))?),
         };
-        let (host, port) = match address.strip_prefix('[').and_then(|address| address.split_once(']')) {
-            Some((host, port)) => (host, port.strip_prefix(':').or(port.is_empty().then_some("6379"))),
-            None => {
-                address.split_once(':').map_or((address, Some("6379")), |(host, port)| (host, Some(port)))
-            }
+        let decoded = |text| {
+            let text = percent_decode_str(text).decode_utf8();
+            text.map(String::from).map_err(|_| "the password in the URL is not UTF-8")
         };
-        let port = port.and_then(|port| port.parse().ok()).filter(|port| *port > 0);
-        let port = port.filter(|_| !host.is_empty()).ok_or(form)?;
         let (user, password) = match login.map(|login| login.split_once(':').unwrap_or(("", login))) {
             None => (None, std::env::var(PASSWORD_VARIABLE).ok()),
             Some((user, password)) => (Some(decoded(user)?), Some(decoded(password)?)),
         };
         Ok(ServerAddress {
-            host: host.to_owned(),
-            port,
+            host,
+            port: url.port().unwrap_or(6379),
             user: user.filter(|user| !user.is_empty()),
             password,
             database,
-            tls: is_encrypted.then(|| tls.clone()),
+            tls: (scheme == "rediss").then(|| tls.clone()),
         })
     }
-}
-
-/// Replaces `%40` and its like in a part of a URL.
-fn decoded(text: &str) -> Result<String, String> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let code = part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        bytes.push(code.ok_or("write %25 for % in the password of a URL")?);
-        bytes.extend_from_slice(&part.as_bytes()[2..]);
-    }
-    String::from_utf8(bytes).map_err(|_| "the password in the URL is not UTF-8".to_owned())
 }
 
 /// Converts a reply to the type that its command returns.
@@ -185,6 +176,20 @@ pub(crate) fn is_error(reply: &Value, start: &str) -> bool {
 fn refusal(reply: &Value) -> Option<String> {
     let Value::ServerError(error) = reply else { return None };
     Some([error.code()].into_iter().chain(error.details()).collect::<Vec<_>>().join(" "))
+}
+
+/// Why there is no connection to a server.
+pub(crate) enum OpenError {
+    Unreachable(String),
+    /// The server has answered with an error, for example to the login.
+    Refused(String),
+}
+
+impl From<OpenError> for String {
+    fn from(error: OpenError) -> String {
+        let (OpenError::Unreachable(problem) | OpenError::Refused(problem)) = error;
+        problem
+    }
 }
 
 /// A connection that is used by one fiber, with a stack of [`STACK_BYTES`].
@@ -213,7 +218,13 @@ impl Connection {
     /// # Errors
     /// Why that does not work.
     pub(crate) fn open(address: &ServerAddress) -> Result<Connection, String> {
-        let failed = |error: &dyn fmt::Display| format!("cannot connect to {address}: {error}");
+        Ok(Connection::try_open(address)?)
+    }
+
+    /// As [`Connection::open`], for a caller that distinguishes a refused login.
+    pub(crate) fn try_open(address: &ServerAddress) -> Result<Connection, OpenError> {
+        let text = |error: &dyn fmt::Display| format!("cannot connect to {address}: {error}");
+        let failed = |error: &dyn fmt::Display| OpenError::Unreachable(text(error));
         let tls = address.tls.clone().map(|files| {
             let tls = ClientTls::builder().root_file(files.redis_ca.unwrap_or_else(|| AUTHORITIES.into()));
             match files.redis_cert.zip(files.redis_key) {
@@ -237,8 +248,10 @@ impl Connection {
         let mut connection =
             Connection { input, parser: Parser::new(), address: address.to_string(), advice, database: 0 };
         if let Some(password) = &address.password {
-            let reply = connection.ask(cmd("AUTH").arg(&address.user).arg(password))?;
-            typed::<String>(reply).map_err(|error| failed(&error))?;
+            let reply = connection
+                .ask(cmd("AUTH").arg(&address.user).arg(password))
+                .map_err(OpenError::Unreachable)?;
+            typed::<String>(reply).map_err(|error| OpenError::Refused(text(&error)))?;
         }
         Ok(connection)
     }
@@ -329,13 +342,16 @@ mod tests {
             address("redis://:secret@10.0.0.1/"),
             ("10.0.0.1:6379".into(), ":secret".into(), None, false)
         );
+        assert_eq!(address("redis://u:1/?#%z@a:1"), ("a:1".into(), "u:1/?#%z".into(), None, false));
         for bad in [
             "http://a",
             "redis://",
             "redis://a:0",
             "redis://a:b",
             "redis://a/b",
-            "redis://:%zz@a",
+            "redis://:zz%ff@a",
+            "redis://a?zz",
+            "redis://a#zz",
             "redis://[::1",
         ] {
             let error = ServerAddress::read(bad, &TlsFiles::default())

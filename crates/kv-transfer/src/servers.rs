@@ -30,7 +30,11 @@ impl Info {
 
     /// Sends `INFO`. The result has no fields if the user may not run that command.
     pub(crate) fn ask_if_allowed(redis: &mut Connection) -> Result<Info, String> {
-        let reply = redis.ask(&cmd("INFO"))?;
+        Info::if_allowed(redis.ask(&cmd("INFO"))?)
+    }
+
+    /// Reads the reply to `INFO`. The result is empty if the user may not run that command.
+    pub(crate) fn if_allowed(reply: Reply) -> Result<Info, String> {
         if is_error(&reply, "NOPERM") { Ok(Info(String::new())) } else { Info::of(reply) }
     }
 

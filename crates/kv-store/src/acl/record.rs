@@ -55,6 +55,17 @@ pub fn parse(record: Option<&Bytes>, conf: &Password) -> Result<Directory, Error
     parse_beside(record, conf, None)
 }
 
+/// Whether the user `default` of a record asks for no password, on nodes whose configuration has a
+/// password or none.
+///
+/// # Errors
+/// As [`parse`].
+pub fn is_open(record: Option<&Bytes>, has_conf_password: bool) -> Result<bool, Error> {
+    let users = parse(record, &Password::default())?;
+    let default = users.default_user();
+    Ok(default.is_open() && !(has_conf_password && default.follows_conf))
+}
+
 fn parse_beside(
     record: Option<&Bytes>,
     conf: &Password,

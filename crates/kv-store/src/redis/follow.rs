@@ -26,6 +26,13 @@ pub(super) fn rows() -> Vec<Spec> {
     ])
 }
 
+/// The refusal of a first copy into a cluster that has keys.
+const NOT_EMPTY: &str = "ERR the cluster has keys, and only an empty one can follow. Remove its keys with \
+    FLUSHALL, or import once with --force, without --follow";
+
+/// The advice after an `OOM` error, whose text ends with a full stop.
+const RAISE_MEMORY: &str = " Raise the limit of the cluster with CONFIG SET maxmemory";
+
 /// An entry ends after the command with which its effects reach `ENTRY_BYTES`, or its work reaches
 /// [`ENTRY_WORK`].
 pub(super) const ENTRY_BYTES: usize = 512 << 10;
@@ -104,8 +111,7 @@ fn take(
                 return Err("ERR slots are being moved".into());
             }
             match former {
-                None => require_no_keys(batch)
-                    .map_err(|_| "ERR the cluster has keys, and only an empty one can follow")?,
+                None => require_no_keys(batch).map_err(|_| NOT_EMPTY)?,
                 Some(_) => (0..DATABASES).for_each(|database| batch.apply(Effect::Flush { database })),
             }
             first(copy, address, Phase::Copying, batch)
@@ -203,8 +209,10 @@ fn apply_units(batch: &mut WriteBatch<'_>, link: &mut Link, mut stream: &[u8]) -
         let length = stream.len();
         let unit = take_unit(&mut stream)?.ok_or("the stream ends inside a command")?;
         for words in &unit {
-            apply_command(batch, link, words)
-                .map_err(|problem| format!("`{}` fails: {problem}", shown(words)))?;
+            apply_command(batch, link, words).map_err(|problem| {
+                let advice = if problem.starts_with("OOM ") { RAISE_MEMORY } else { "" };
+                format!("`{}` fails: {problem}{advice}", shown(words))
+            })?;
         }
         let bytes = (length - stream.len()) as u64;
         link.offset += bytes;

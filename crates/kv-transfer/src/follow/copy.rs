@@ -123,7 +123,7 @@ pub(super) fn make<'scope>(
     loader.copy = Some(copy);
     for (file, _) in &files {
         read(file, |part| {
-            relays.iter().find_map(Relay::problem).map_or_else(|| load_part(&mut loader, part), Err)
+            relays.iter().find_map(Relay::problem).map_or_else(|| Ok(load_part(&mut loader, part)?), Err)
         })?;
     }
     let loaded = loader.finish()?;

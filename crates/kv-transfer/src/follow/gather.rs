@@ -68,7 +68,7 @@ pub(super) fn gather(
     }));
     let replica = node.map(|node| replica(&mut masters[0], node, source)).transpose()?;
     let left_out = left_out(source, &mut masters)?;
-    let streams = streams(store, source.copy, &mut masters)?;
+    let streams = streams(store, source.copy, &mut masters)?.ok_or(REPLACED)?;
     let lacks_backlog =
         |stream: &Stream| stream.position().is_ok_and(|(history, offset)| !history.has_backlog_after(offset));
     let is_followed = streams.iter().any(lacks_backlog) && has_moving_records(store)?;
@@ -85,15 +85,20 @@ pub(super) fn gather(
     })
 }
 
-pub(super) fn streams(store: &Store<'_>, copy: u64, masters: &mut [Server]) -> Result<Vec<Stream>, String> {
+/// Returns the stream of each master, or `None` if another import has ended or replaced the copy.
+pub(super) fn streams(
+    store: &Store<'_>,
+    copy: u64,
+    masters: &mut [Server],
+) -> Result<Option<Vec<Stream>>, String> {
     let records =
         store.look()?.into_iter().map(|record| record.filter(|it| it.copy == copy && it.is_streaming()));
-    let records: Vec<Source> = records.collect::<Option<_>>().ok_or(REPLACED)?;
+    let Some(records) = records.collect::<Option<Vec<Source>>>() else { return Ok(None) };
     let stream = |(index, master): (usize, &mut Server)| {
         let links = records.iter().map(|record| record.links[index].clone()).collect();
         Ok(Stream { address: master.address.to_string(), links, history: History::of(&master.info()?) })
     };
-    masters.iter_mut().enumerate().map(stream).collect()
+    masters.iter_mut().enumerate().map(stream).collect::<Result<_, _>>().map(Some)
 }
 
 /// Counts the keys that only the masters have. Without a record of them, only the keys in databases

@@ -9,7 +9,7 @@ use kv_protocol::slots::Slots;
 use super::sentinels::{self, Sentinel, SentinelFlags, View};
 use super::server::Server;
 use super::{Fault, Import, beside_fibers, large_stack};
-use crate::redis::ServerAddress;
+use crate::redis::{OpenError, ServerAddress};
 use crate::servers::{Info, Layout};
 
 /// How often each Sentinel is asked for the master.
@@ -170,19 +170,19 @@ impl Origin {
 fn open_url(url: &ServerAddress, flags: &SentinelFlags) -> Result<(Server, Info), String> {
     let open = |address: &ServerAddress| {
         let mut server = sentinels::open(address)?;
-        let info = Info::ask_if_allowed(&mut server.redis)?;
-        Ok::<_, String>((server, info))
+        let reply = server.ask(&["INFO"]).map_err(OpenError::Unreachable)?;
+        Ok((server, Info::if_allowed(reply).map_err(OpenError::Refused)?))
     };
     let own = flags.log_in(url.clone());
     match open(url) {
         Ok((server, info)) if own == *url || !info.is_sentinel() => Ok((server, info)),
-        Err(problem) if own == *url && problem.contains("Redis answers") => Err(format!(
+        Err(OpenError::Refused(problem)) if own == *url => Err(format!(
             "{}. A Sentinel with a login of its own needs --sentinel-login",
             problem.trim_end_matches('.')
         )),
-        Err(problem) if own == *url => Err(problem),
-        Err(problem) => open(&own).ok().filter(|(_, info)| info.is_sentinel()).ok_or(problem),
-        Ok(_) => open(&own),
+        Err(error) if own == *url => Err(error.into()),
+        Err(error) => Ok(open(&own).ok().filter(|(_, info)| info.is_sentinel()).ok_or(error)?),
+        Ok(_) => Ok(open(&own)?),
     }
 }
 

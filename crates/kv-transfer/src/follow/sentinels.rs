@@ -18,7 +18,7 @@ use kv_protocol::source::Monitoring;
 
 use super::large_stack;
 use super::server::Server;
-use crate::redis::{ServerAddress, is_error, typed};
+use crate::redis::{Connection, OpenError, ServerAddress, is_error, typed};
 use crate::servers::Info;
 
 /// Each Sentinel subscribes to this channel of a master, and publishes there every two seconds.
@@ -237,11 +237,14 @@ pub(super) fn in_time<T>(
 }
 
 /// Connects to a Sentinel. It may demand no login.
-pub(super) fn open(address: &ServerAddress) -> Result<Server, String> {
-    Server::open(address.clone()).or_else(|problem| {
-        let mut open = Server::open(address.without_login()).map_err(|_| problem.clone())?;
-        if open.info().is_ok_and(|info| info.is_sentinel()) { Ok(open) } else { Err(problem) }
-    })
+pub(super) fn open(address: &ServerAddress) -> Result<Server, OpenError> {
+    match Connection::try_open(address) {
+        Ok(redis) => Ok(Server { address: address.clone(), redis }),
+        Err(error) => {
+            let is_sentinel = |server: &mut Server| server.info().is_ok_and(|info| info.is_sentinel());
+            Server::open(address.without_login()).ok().take_if(is_sentinel).ok_or(error)
+        }
+    }
 }
 
 pub(super) fn master_names(sentinel: &mut Server) -> Result<Vec<String>, String> {

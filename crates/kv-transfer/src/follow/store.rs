@@ -116,17 +116,6 @@ impl Store<'_> {
     fn run(&self, program: Program) -> Result<Reply, Fault> {
         match self.clerk.replies(std::slice::from_ref(&program)) {
             Ok(mut replies) => Ok(replies.remove(0)),
-            Err(ClerkError::Invalid { message }) if message.ends_with("only an empty one can follow") => {
-                const ADVICE: &str =
-                    "Remove its keys with FLUSHALL, or import once with --force, without --follow";
-                Err(Fault::Final(format!("{}. {ADVICE}", message.trim_start_matches("ERR "))))
-            }
-            Err(ClerkError::Invalid { message }) if message.contains("` fails: OOM ") => {
-                let problem = message.trim_start_matches("ERR ").trim_end_matches('.');
-                Err(Fault::Final(format!(
-                    "{problem}. Raise the limit of the cluster with CONFIG SET maxmemory"
-                )))
-            }
             Err(ClerkError::Invalid { message }) => {
                 Err(Fault::Final(message.trim_start_matches("ERR ").to_owned()))
             }

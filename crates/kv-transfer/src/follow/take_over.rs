@@ -40,7 +40,32 @@ const LONG_PAUSE: Duration = Duration::from_secs(365 * 24 * 3600);
 const PERIOD: Duration = Duration::from_millis(1);
 const CATCH_UP_PERIOD: Duration = Duration::from_millis(10);
 
-const UNKNOWN: &str = "Both sides may be read-only: run --take-over again";
+/// Why a take-over has failed. The variant decides what may be undone.
+pub(super) enum Setback {
+    /// Another take-over has ended the copy, and relies on the pause of the writers.
+    Replaced,
+    /// Whether the store has taken over is not known, so the Sentinels must stay fenced.
+    Undecided(String),
+    Other(String),
+}
+
+impl From<String> for Setback {
+    fn from(problem: String) -> Setback {
+        Setback::Other(problem)
+    }
+}
+
+impl From<Setback> for String {
+    fn from(setback: Setback) -> String {
+        match setback {
+            Setback::Replaced => REPLACED.to_owned(),
+            Setback::Undecided(problem) => {
+                format!("{problem}. Both sides may be read-only: run --take-over again")
+            }
+            Setback::Other(problem) => problem,
+        }
+    }
+}
 
 pub(super) struct TakeOver<'a> {
     pub(super) origin: &'a Origin,
@@ -58,8 +83,10 @@ impl TakeOver<'_> {
         self.drain(&mut old.masters, None)?;
         let way_back = self.way_back(&mut old, node)?;
         self.store.way_back(WayBackStep::Keep(way_back.clone()))?;
-        let began = fence(&mut old).and_then(|()| self.in_pause(&mut old.masters, node, &way_back));
-        let began = began.inspect_err(|problem| self.undo(&old, problem))?;
+        let began = fence(&mut old)
+            .map_err(Setback::Other)
+            .and_then(|()| self.in_pause(&mut old.masters, node, &way_back));
+        let began = began.inspect_err(|setback| self.undo(&old, setback))?;
         let mut undone = Vec::new();
         let pause = match node {
             Some(node) => {
@@ -129,10 +156,12 @@ impl TakeOver<'_> {
     }
 
     /// Lets the Sentinels fail over again, unless the store may have taken over.
-    fn undo(&self, old: &Gathered, problem: &str) {
+    fn undo(&self, old: &Gathered, setback: &Setback) {
         let is_followed =
             |record: &Option<Source>| record.as_ref().is_some_and(|it| it.copy == self.source.copy);
-        if problem.ends_with(UNKNOWN) || self.store.look().is_ok_and(|all| !all.iter().all(is_followed)) {
+        if matches!(setback, Setback::Undecided(_))
+            || self.store.look().is_ok_and(|all| !all.iter().all(is_followed))
+        {
             return;
         }
         for (sentinel, monitoring) in &old.sentinels {
@@ -152,24 +181,24 @@ impl TakeOver<'_> {
         masters: &mut [Server],
         node: Option<&ServerAddress>,
         way_back: &WayBack,
-    ) -> Result<Instant, String> {
+    ) -> Result<Instant, Setback> {
         self.catch_up(masters)?;
         let began = Instant::now();
-        let paused = masters.iter_mut().try_for_each(|master| master.pause(3 * TIMEOUT));
+        let paused =
+            masters.iter_mut().try_for_each(|master| master.pause(3 * TIMEOUT)).map_err(Setback::Other);
         let result =
             paused.and_then(|()| self.drain(masters, Some(began + TIMEOUT))).and_then(|()| match node {
                 Some(node) => self.turn_around(&mut masters[0], node, way_back),
                 None => self.lengthen_pause(masters),
             });
-        // Another take-over has ended the copy, and relies on its own pause.
-        if result.as_ref().is_err_and(|problem| !problem.contains(REPLACED)) {
+        if result.as_ref().is_err_and(|setback| !matches!(setback, Setback::Replaced)) {
             masters.iter_mut().for_each(Server::unpause);
         }
         result.map(|()| began)
     }
 
     /// Waits until the rest of the streams takes little time.
-    fn catch_up(&self, masters: &mut [Server]) -> Result<(), String> {
+    fn catch_up(&self, masters: &mut [Server]) -> Result<(), Setback> {
         const ROUNDS: usize = 20;
         for _ in 0..ROUNDS {
             let began = Instant::now();
@@ -178,20 +207,24 @@ impl TakeOver<'_> {
                 return Ok(());
             }
         }
-        Err("the cluster does not catch up with the writes of the source".to_owned())
+        Err("the cluster does not catch up with the writes of the source".to_owned().into())
     }
 
     /// Waits until the store has all that the masters have now. With the `deadline` of a pause, it
     /// must be level with them.
-    fn drain(&self, masters: &mut [Server], deadline: Option<Instant>) -> Result<(), String> {
+    fn drain(&self, masters: &mut [Server], deadline: Option<Instant>) -> Result<(), Setback> {
         let mut goals: Vec<History> = Vec::new();
         let mut progress = Progress::new();
         let mut best = (u64::MAX, Instant::now());
         loop {
             let mut missing = 0;
             let mut is_done = true;
-            for (index, stream) in gather::streams(self.store, self.source.copy, masters)?.iter().enumerate()
-            {
+            // The relays are asked first: if one has stopped because the copy is replaced, then
+            // the records show that, too.
+            let blockage = self.relays.iter().find_map(Relay::blockage);
+            let problem = self.relays.iter().find_map(Relay::problem);
+            let streams = gather::streams(self.store, self.source.copy, masters)?.ok_or(Setback::Replaced)?;
+            for (index, stream) in streams.iter().enumerate() {
                 let (history, offset) = stream.position()?;
                 if goals.len() == index {
                     goals.push(history.clone());
@@ -204,18 +237,16 @@ impl TakeOver<'_> {
                     goal.is_applied(&stream.links, goal.offset)
                 };
             }
-            if let Some(problem) = self.relays.iter().find_map(Relay::blockage) {
-                return Err(problem);
+            if let Some(blockage) = blockage {
+                return Err(blockage.into());
             } else if is_done {
                 return Ok(());
             } else if missing < best.0 {
                 best = (missing, Instant::now());
             }
             if best.1.elapsed() > TIMEOUT || deadline.is_some_and(|deadline| Instant::now() > deadline) {
-                let problem = self.relays.iter().find_map(Relay::problem);
-                return Err(
-                    problem.unwrap_or_else(|| format!("the cluster stays {missing} bytes behind the source"))
-                );
+                let behind = || format!("the cluster stays {missing} bytes behind the source");
+                return Err(problem.unwrap_or_else(behind).into());
             }
             progress.show(|| format!("{missing} bytes behind"));
             time::sleep(if deadline.is_some() { PERIOD } else { CATCH_UP_PERIOD });
@@ -228,7 +259,7 @@ impl TakeOver<'_> {
         master: &mut Server,
         node: &ServerAddress,
         way_back: &WayBack,
-    ) -> Result<(), String> {
+    ) -> Result<(), Setback> {
         let password = master.setting("masterauth").filter(|_| way_back.had_password).unwrap_or_default();
         // The operator may have made a setting that this user cannot change.
         node.replica_settings().iter().for_each(|(name, value)| drop(master.set(name, value)));
@@ -251,20 +282,20 @@ impl TakeOver<'_> {
         way_back.settings.iter().for_each(|(name, value)| drop(master.set(name, value)));
         let problem =
             asked.err().unwrap_or_else(|| format!("{} has not reached {node}: see its log", master.address));
-        Err(with_advice(&format!("{}. It takes writes again", unended(&problem))))
+        Err(with_advice(&format!("{}. It takes writes again", unended(&problem))).into())
     }
 
-    fn lengthen_pause(&self, masters: &mut [Server]) -> Result<(), String> {
+    fn lengthen_pause(&self, masters: &mut [Server]) -> Result<(), Setback> {
         masters.iter_mut().try_for_each(|master| master.pause(LONG_PAUSE))?;
         self.drain(masters, Some(Instant::now() + TIMEOUT))?;
         for (relay, master) in self.relays.iter().zip(masters) {
             if self.origin.is_cluster()
                 && let Some(slot) = moving_slot(&mut master.redis)?
             {
-                return Err(moves_slot(&master.address.to_string(), slot));
+                return Err(moves_slot(&master.address.to_string(), slot).into());
             }
             if self.origin.master_of(relay.slots.as_ref()).map_err(Fault::into_text)? != master.address {
-                return Err(format!("{} has ceased to be a master meanwhile", master.address));
+                return Err(format!("{} has ceased to be a master meanwhile", master.address).into());
             }
         }
         Ok(())
@@ -301,11 +332,10 @@ fn resume_replica(old: &mut Server) -> Result<(), String> {
 }
 
 /// Takes back the offer, and lets the master take writes. False if the store has taken over.
-pub(super) fn withdraw(store: &Store<'_>, copy: u64, master: &mut Server) -> Result<bool, String> {
-    let unknown = |problem| format!("{problem}. {UNKNOWN}");
-    let is_withdrawn = store.step_each(|_| Step::Withdraw { copy }).map_err(unknown)? != [None];
-    if is_withdrawn && master.info().map_err(unknown)?.field("role") != Some("master") {
-        master.run(&["REPLICAOF", "NO", "ONE"]).map_err(unknown)?;
+pub(super) fn withdraw(store: &Store<'_>, copy: u64, master: &mut Server) -> Result<bool, Setback> {
+    let is_withdrawn = store.step_each(|_| Step::Withdraw { copy }).map_err(Setback::Undecided)? != [None];
+    if is_withdrawn && master.info().map_err(Setback::Undecided)?.field("role") != Some("master") {
+        master.run(&["REPLICAOF", "NO", "ONE"]).map_err(Setback::Undecided)?;
     }
     Ok(is_withdrawn)
 }

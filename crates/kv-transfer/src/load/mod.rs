@@ -6,6 +6,7 @@
 //!   second pass   Loader      gathers keys ──► Writer: each key whole, exactly once ──► Loaded
 //! ```
 
+mod error;
 mod preflight;
 mod report;
 mod shared;
@@ -17,11 +18,12 @@ use bytes::Bytes;
 use clap::Args;
 use kv_client::Clerk;
 use kv_protocol::command::backend::Capacity;
-use kv_protocol::command::load::{Fate, Likeness, NO_ROOM};
+use kv_protocol::command::load::{Fate, Likeness};
 use kv_protocol::command::{Call, Program};
 use kv_store::keyspace::RESERVED_DATABASE;
 use kv_values::value::Value;
 
+pub use error::LoadError;
 pub(crate) use kv_protocol::command::load::Expiry;
 pub(crate) use preflight::{Preflight, Size};
 pub use report::Loaded;
@@ -110,15 +112,15 @@ impl Loader<'_> {
         key: Bytes,
         value: Result<Value, &str>,
         expiry: Expiry,
-    ) -> Result<(), String> {
+    ) -> Result<(), LoadError> {
         if value.is_ok() && has_expired(&self.capacity, expiry) {
-            return self.tally.skip(Skip::Expired, database, &key);
+            return Ok(self.tally.skip(Skip::Expired, database, &key)?);
         }
         let size = value.as_ref().map(Size::of).map_err(|kind| *kind);
         match objection(&self.capacity, database, &key, size) {
             // The first pass has counted it.
-            Some(_) if self.policy.skips_others => return self.tally.list("refused", database, &key),
-            Some(reason) => return Err(self.partly(&format!("the source has a new key {reason}"))),
+            Some(_) if self.policy.skips_others => return Ok(self.tally.list("refused", database, &key)?),
+            Some(reason) => return Err(self.partly(format!("the source has a new key {reason}"))),
             None => {}
         }
         let mut value = value.expect("other types meet an objection");
@@ -128,7 +130,7 @@ impl Loader<'_> {
                 collection.expire(self.capacity.time_ms);
             }
             if collection.is_empty() {
-                return self.tally.skip(Skip::Expired, database, &key);
+                return Ok(self.tally.skip(Skip::Expired, database, &key)?);
             }
             if has_expired_fields {
                 self.tally.trim(database, &key)?;
@@ -143,7 +145,7 @@ impl Loader<'_> {
     ///
     /// # Errors
     /// As [`Loader::key`].
-    pub(crate) fn hidden(&mut self, key: Bytes, value: Bytes) -> Result<(), String> {
+    pub(crate) fn hidden(&mut self, key: Bytes, value: Bytes) -> Result<(), LoadError> {
         if !self.policy.is_dry {
             self.bytes += key.len() + value.len();
             let words = vec!["SET".into(), key, value];
@@ -156,9 +158,9 @@ impl Loader<'_> {
     ///
     /// # Errors
     /// As [`Loader::key`].
-    pub(crate) fn finish(mut self) -> Result<Loaded, String> {
+    pub(crate) fn finish(mut self) -> Result<Loaded, LoadError> {
         self.send()?;
-        self.tally.finish()
+        Ok(self.tally.finish()?)
     }
 
     /// The largest command that the cluster takes.
@@ -166,29 +168,29 @@ impl Loader<'_> {
         self.capacity.command_bytes
     }
 
-    fn send_if_full(&mut self) -> Result<(), String> {
+    fn send_if_full(&mut self) -> Result<(), LoadError> {
         if self.items.len() + self.hidden.len() < KEYS && self.bytes < BYTES { Ok(()) } else { self.send() }
     }
 
-    fn send(&mut self) -> Result<(), String> {
+    fn send(&mut self) -> Result<(), LoadError> {
         let items = std::mem::take(&mut self.items);
         let hidden = std::mem::take(&mut self.hidden);
         self.bytes = 0;
         self.writer.copy = self.copy;
         if self.policy.is_dry {
-            return self.predict(&items);
+            return Ok(self.predict(&items)?);
         }
         let clerk = self.clerk;
         let singly = |calls: Vec<Call>| {
             let programs = Vec::from_iter(calls.into_iter().map(Program::Single));
-            clerk.repeat_until_done(&programs).map_err(|error| error.to_string())
+            clerk.repeat_until_done(&programs).map_err(LoadError::from)
         };
         self.write(&items)
             .and_then(|()| write_shared(clerk, self.command_bytes(), None, &hidden, singly))
-            .map_err(|problem| self.partly(&problem))
+            .map_err(|problem| self.partly(problem))
     }
 
-    fn write(&mut self, items: &[Item]) -> Result<(), String> {
+    fn write(&mut self, items: &[Item]) -> Result<(), LoadError> {
         let mut present = Vec::new();
         for (item, fate) in items.iter().zip(self.writer.write(items)?) {
             match fate {
@@ -221,16 +223,16 @@ impl Loader<'_> {
     }
 
     /// Adds to a problem of the second pass what the cluster has, and the next step.
-    pub(crate) fn partly(&self, problem: &str) -> String {
-        let (problem, remedy) = match problem.contains(NO_ROOM) {
-            true => (
-                NO_ROOM,
-                "raise the limit with CONFIG SET maxmemory, or add --evict. Then repeat the command",
-            ),
-            false => (problem.trim_end_matches('.'), "repeat the command"),
+    pub(crate) fn partly(&self, cause: impl Into<LoadError>) -> LoadError {
+        let cause = Box::new(cause.into());
+        let step = match *cause {
+            LoadError::OutOfMemory(_) if !self.policy.flags.evict => {
+                "raise the limit with CONFIG SET maxmemory, or add --evict. Then repeat the command"
+            }
+            _ => "repeat the command",
         };
         let force =
             if self.policy.replaces { "" } else { ", with --keep-existing if it asks for an empty cluster" };
-        format!("{problem}. The cluster has a part of the keys, each of them whole: {remedy}{force}")
+        LoadError::Interrupted { cause, remedy: format!("{step}{force}") }
     }
 }

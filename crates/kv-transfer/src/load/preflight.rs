@@ -19,7 +19,7 @@ use kv_values::value::record::RECORD_BYTES;
 
 use super::report::{Loaded, Tally, counted};
 use super::writer::Writer;
-use super::{Expiry, Loader, Policy, write_shared};
+use super::{Expiry, LoadError, Loader, Policy, write_shared};
 
 /// What `SET key value PXAT deadline` weighs at most beside its key and its value, see
 /// [`Call::payload_bytes`].
@@ -51,6 +51,18 @@ impl Size {
             ..size
         })
     }
+
+    /// Returns the limit of the cluster that the value of `key` exceeds, if there is one.
+    fn excess(&self, capacity: &Capacity, key: &[u8]) -> Option<String> {
+        let Capacity { value_bytes, command_bytes, .. } = *capacity;
+        if self.element > value_bytes {
+            Some(format!("with a value longer than {value_bytes} bytes"))
+        } else if key.len() + self.record + SET_BYTES > command_bytes {
+            Some(format!("too large for a command of {command_bytes} bytes"))
+        } else {
+            None
+        }
+    }
 }
 
 /// The first pass over a source.
@@ -61,7 +73,7 @@ pub(crate) struct Preflight {
     /// The memory of the keys that the cluster has now.
     used_memory: Option<u64>,
     keeps_present_keys: bool,
-    /// Each shard with the keys that it can hold. Without shards this is empty, and `counts` applies.
+    /// Each shard with the keys that it can hold. Without shards, `counts` applies.
     shards: Vec<(Listed, DatabaseCounts)>,
     libraries: BTreeSet<Bytes>,
     /// See [`Link::skipped`](kv_protocol::source::Link::skipped). It ends one key after its limit.
@@ -69,6 +81,8 @@ pub(crate) struct Preflight {
     /// Why the source is known to lack keys.
     lacks: Vec<String>,
     has_live_keys: bool,
+    /// Whether a key is refused for the length of its value.
+    has_long_values: bool,
     loaded: Loaded,
 }
 
@@ -93,6 +107,7 @@ impl Preflight {
             oversized: BTreeSet::new(),
             lacks: Vec::new(),
             has_live_keys: false,
+            has_long_values: false,
             loaded: Loaded::default(),
         })
     }
@@ -115,6 +130,7 @@ impl Preflight {
             (_, Ok(_)) if has_expired(&self.capacity, expiry) => {}
             (Some(reason), _) => {
                 *self.loaded.left_out.entry(reason).or_default() += 1;
+                self.has_long_values |= value.is_ok_and(|size| size.excess(&self.capacity, key).is_some());
                 if value.is_ok() && database < DATABASES.into() && self.oversized.len() <= MAX_SKIPPED {
                     self.oversized.insert((database as u8, hash(key)));
                 }
@@ -191,27 +207,29 @@ impl Preflight {
     /// # Errors
     /// The source lacks keys, or the cluster cannot hold them, or refuses a library. No key is
     /// written then.
-    pub(crate) fn admit(self, clerk: &Clerk, policy: Policy) -> Result<Loader<'_>, String> {
+    pub(crate) fn admit(self, clerk: &Clerk, policy: Policy) -> Result<Loader<'_>, LoadError> {
         let Preflight { capacity, counts, used_memory, shards, libraries, lacks, mut loaded, .. } = self;
         if !policy.flags.partial && !lacks.is_empty() {
             let lacks = lacks.join(", and ");
-            return Err(format!("nothing is written, because {lacks}. --partial takes the keys that it has"));
+            return Err(
+                format!("nothing is written, because {lacks}. --partial takes the keys that it has").into()
+            );
         }
         loaded.warnings.extend(lacks);
         if !policy.skips_others && !loaded.left_out.is_empty() {
             let others = loaded.left_out.iter().map(|(reason, count)| counted(*count, reason));
-            let others = others.collect::<Vec<_>>().join(", ");
-            return Err(format!(
-                "nothing is written, because the cluster cannot hold {others}; --skip-others leaves them out"
-            ));
+            let keys = others.collect::<Vec<_>>().join(", ");
+            return Err(LoadError::Unfit { keys, has_long_values: self.has_long_values });
         }
         let keeps_present_keys = self.keeps_present_keys && !policy.flags.evict;
         let present = |used: Option<u64>| used.filter(|_| keeps_present_keys).unwrap_or(0);
         for (shard, counts) in &shards {
             let whose = format!(" of shard {}", shard.id);
-            check_memory(&whose, counts, present(shard.used_memory), shard.max_memory.unwrap_or(0))?;
+            check_memory(&whose, counts, present(shard.used_memory), shard.max_memory.unwrap_or(0))
+                .map_err(LoadError::OutOfMemory)?;
         }
-        check_memory("", &counts, present(used_memory), capacity.memory_bytes)?;
+        check_memory("", &counts, present(used_memory), capacity.memory_bytes)
+            .map_err(LoadError::OutOfMemory)?;
         let mut tally = Tally::new(loaded, policy.flags.left_out.as_deref())?;
         let replace = (!policy.flags.keep_existing).then_some("REPLACE");
         let command = ["FUNCTION", "LOAD"].into_iter().chain(replace).map(Bytes::from);
@@ -286,17 +304,13 @@ pub(super) fn objection(
     key: &[u8],
     value: Result<Size, &str>,
 ) -> Option<String> {
-    let Capacity { key_bytes, value_bytes, command_bytes, .. } = *capacity;
+    let key_bytes = capacity.key_bytes;
     Some(match value {
         Err(kind) => format!("of the type {kind}"),
         _ if database >= u64::from(DATABASES) => format!("in databases from {DATABASES} on"),
         _ if is_hidden(database as u8, key) => "with names that the cluster keeps for itself".to_owned(),
         _ if key.len() > key_bytes => format!("with a name longer than {key_bytes} bytes"),
-        Ok(size) if size.element > value_bytes => format!("with a value longer than {value_bytes} bytes"),
-        Ok(size) if key.len() + size.record + SET_BYTES > command_bytes => {
-            format!("too large for a command of {command_bytes} bytes")
-        }
-        Ok(_) => return None,
+        Ok(size) => size.excess(capacity, key)?,
     })
 }
 

@@ -14,13 +14,13 @@ const BYTES: usize = 256 << 10;
 ///
 /// # Errors
 /// The first error of `singly`.
-pub(crate) fn write_shared(
+pub(crate) fn write_shared<E>(
     clerk: &Clerk,
     command_bytes: usize,
     first: Option<&Call>,
     mut calls: &[Call],
-    mut singly: impl FnMut(Vec<Call>) -> Result<(), String>,
-) -> Result<(), String> {
+    mut singly: impl FnMut(Vec<Call>) -> Result<(), E>,
+) -> Result<(), E> {
     let mut most = CALLS;
     while !calls.is_empty() {
         let mut bytes = first.map_or(0, Call::payload_bytes);

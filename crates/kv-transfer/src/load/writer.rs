@@ -21,7 +21,7 @@ use kv_protocol::source::FOLLOW_LOAD;
 use kv_values::tunable::Tunable;
 use kv_values::value::{Collection, Value};
 
-use super::Policy;
+use super::{LoadError, Policy};
 
 /// The most that one transaction weighs, unless it has a single string or record. Its bytes count,
 /// and the work for each key and record.
@@ -77,7 +77,7 @@ impl<'a> Writer<'a> {
     ///
     /// # Errors
     /// Some of the keys may be written.
-    pub(super) fn write(&mut self, items: &[Item]) -> Result<Vec<Fate>, String> {
+    pub(super) fn write(&mut self, items: &[Item]) -> Result<Vec<Fate>, LoadError> {
         let mut fates = vec![Fate::Redirected; items.len()];
         let parts = items.iter().map(|item| self.part(item, 0)).enumerate();
         let (mut small, large): (Vec<_>, Vec<_>) = parts.partition(|(_, part)| part.is_last());
@@ -193,7 +193,11 @@ impl<'a> Writer<'a> {
 
     /// Executes a `LOAD` at the shard of its `first` key. The caller sends the entries that are
     /// [`Fate::Redirected`] again.
-    fn load<'e>(&self, first: &Item, entries: impl Iterator<Item = Entry<'e>>) -> Result<Vec<Fate>, String> {
+    fn load<'e>(
+        &self,
+        first: &Item,
+        entries: impl Iterator<Item = Entry<'e>>,
+    ) -> Result<Vec<Fate>, LoadError> {
         let mut encoded = Vec::new();
         let mut count = 0;
         for entry in entries {
@@ -206,11 +210,11 @@ impl<'a> Writer<'a> {
             Reply::Bulk(fates) if fates.len() == count => fates.iter().copied().map(Fate::of).collect(),
             _ => None,
         };
-        fates.ok_or_else(|| "the reply to LOAD has an unknown form".to_owned())
+        fates.ok_or_else(|| LoadError::Other("the reply to LOAD has an unknown form".to_owned()))
     }
 
-    fn write_large(&self, item: &Item) -> Result<Fate, String> {
-        if !self.replaces && self.find(&[item]).map_err(|error| error.to_string())? != [Likeness::Missing] {
+    fn write_large(&self, item: &Item) -> Result<Fate, LoadError> {
+        if !self.replaces && self.find(&[item])? != [Likeness::Missing] {
             return Ok(Fate::Present);
         }
         let mut item = Item { key: item.key.clone(), value: item.value.clone(), ..*item };
@@ -228,7 +232,7 @@ impl<'a> Writer<'a> {
             }
             // A hash is also lost if all of its fields so far expire. The time of the log stands
             // still for a copy.
-            let capacity = self.clerk.capacity().map_err(|error| error.to_string())?;
+            let capacity = self.clerk.capacity()?;
             let time_ms = if self.copy.is_none() { capacity.time_ms } else { 0 };
             if let Value::Collection(collection) = &mut item.value
                 && collection.has_expired_fields(time_ms)
@@ -240,13 +244,13 @@ impl<'a> Writer<'a> {
             }
         }
         let key = item.key.escape_ascii().to_string();
-        Err(format!(
+        Err(LoadError::Other(format!(
             "the parts of \"{key:.80}\" were lost {STAGINGS} times: wait until its slot does not move"
-        ))
+        )))
     }
 
     /// Builds a collection in a reserved key, and publishes it.
-    fn stage(&self, item: &Item, stage: u64) -> Result<Fate, String> {
+    fn stage(&self, item: &Item, stage: u64) -> Result<Fate, LoadError> {
         let mut rank = 0;
         while rank < item.len() {
             let part = self.part(item, rank);
@@ -263,10 +267,9 @@ impl<'a> Writer<'a> {
     }
 
     /// Executes a command with the slot of `item`.
-    fn execute(&self, item: &Item, call: Call) -> Result<Reply, String> {
+    fn execute(&self, item: &Item, call: Call) -> Result<Reply, LoadError> {
         let choice = Choice::new(Vec::new(), vec![self.permitted(call)], Vec::new());
-        let mut outcome =
-            self.clerk.choose_until_done(&item.key, choice).map_err(|error| error.to_string())?;
+        let mut outcome = self.clerk.choose_until_done(&item.key, choice)?;
         Ok(outcome.replies.pop().unwrap_or(Reply::Null))
     }
 

@@ -106,13 +106,13 @@ impl Job {
                 if let (Some(paused_ms), Value::Collection(collection)) = (source.paused_ms, &mut value) {
                     collection.postpone(now_ms.saturating_sub(paused_ms));
                 }
-                loader.key(database.into(), key, Ok(value), source.expiry(deadline))
+                Ok(loader.key(database.into(), key, Ok(value), source.expiry(deadline))?)
             }
             // `FUNCTION LOAD` has made the keys of functions.
             Record::Hidden { key, value }
                 if [FUNCTION, SETTING].iter().all(|kind| reserved::name(kind, &key).is_none()) =>
             {
-                loader.hidden(key, value)
+                Ok(loader.hidden(key, value)?)
             }
             _ => Ok(()),
         })?;
@@ -224,7 +224,10 @@ impl Job {
             let words = vec!["GET".into(), Bytes::from_static(USERS)];
             let own = run_one(clerk, Program::Single(Call { database: RESERVED_DATABASE, words }))
                 .map_err(|error| format!("nothing is written, because the users cannot be read: {error}"))?;
-            if rest.users.is_none() && own != Reply::Null {
+            let own = if let Reply::Bulk(record) = own { Some(record) } else { None };
+            if let Some(restored) = &rest.users {
+                check_password(clerk, own.as_ref(), restored)?;
+            } else if own.is_some() {
                 objections.push("the source has no users to replace those of the cluster".to_owned());
                 remedy = "Leave out --users";
             }
@@ -290,6 +293,21 @@ impl Source {
             (Some(deadline), _) => Expiry::At(deadline),
         }
     }
+}
+
+/// Refuses users who would admit clients without a password to a cluster that requires one.
+/// `--force` does not accept that.
+fn check_password(clerk: &Clerk, own: Option<&Bytes>, restored: &Bytes) -> Result<(), String> {
+    let unwritten = |problem: &dyn std::fmt::Display| format!("nothing is written, because {problem}");
+    let is_configured = clerk.has_conf_password().map_err(|error| unwritten(&error))?;
+    let is_open = |record| record::is_open(record, is_configured).map_err(|error| unwritten(&error));
+    if is_open(Some(restored))? && (is_configured || !is_open(own)?) {
+        return Err(unwritten(
+            &"the cluster has a password, and the user default of the source has none. Leave out --users, and \
+              create the other users with ACL SETUSER",
+        ));
+    }
+    Ok(())
 }
 
 /// `kvctl restore FILE --match PATTERN` in a fiber of the simulator. Returns how many keys it has

@@ -147,9 +147,9 @@ fn check(
 /// The second pass. Returns the digests of the keys, if the server may need a third one.
 fn copy(watch: &mut Watch, value_bytes: usize, loader: &mut Loader<'_>) -> Result<Option<Digests>, String> {
     let mut digests = watch.needs_digests().then(Digests::default);
-    let redis = Connection::open(watch.address()).map_err(|problem| loader.partly(&problem))?;
+    let redis = Connection::open(watch.address()).map_err(|problem| loader.partly(problem))?;
     let mut reader = Reader::new(redis, watch, Pass::Values, value_bytes);
-    while let Some(entries) = reader.next_entries().map_err(|problem| loader.partly(&problem))? {
+    while let Some(entries) = reader.next_entries().map_err(|problem| loader.partly(problem))? {
         for entry in entries {
             if let Some(digests) = &mut digests {
                 digests.add(&entry);

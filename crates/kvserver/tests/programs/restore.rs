@@ -289,6 +289,37 @@ fn keys_and_fields_that_have_expired_since_come_back_with_the_ttls_that_they_had
 }
 
 #[test]
+fn restored_users_never_remove_the_password_of_a_cluster() {
+    let old = Store::start("");
+    let [follows_conf, nopass] = ["follows-conf", "nopass"].map(|name| old.path(name));
+    old.ask("SET k v;ACL SETUSER app on >secret +ping");
+    printed(&old.fixture, &format!("backup {follows_conf}"));
+    old.ask("ACL SETUSER default on nopass");
+    printed(&old.fixture, &format!("backup {nopass}"));
+
+    let refusal = "nothing is written, because the cluster has a password";
+    let configured = Store::start("password=adminpw\n");
+    for flags in ["--users", "--users --force", "--users --dry-run"] {
+        assert_fails(&configured.kvctl(&format!("restore {nopass} {flags}")), 1, refusal);
+    }
+    assert_eq!(configured.ask("AUTH adminpw;DBSIZE;ACL USERS"), "OK 0 default");
+    configured.restore(&format!("{follows_conf} --users"));
+    assert!(configured.ask("GET k").starts_with("-NOAUTH"));
+    assert_eq!(configured.ask("AUTH adminpw;GET k;AUTH app secret"), "OK v OK");
+
+    old.ask("ACL SETUSER default >commanded");
+    for file in [&follows_conf, &nopass] {
+        let mut restore = Command::new(kvctl_path());
+        restore
+            .arg("-f")
+            .arg(old.fixture.conf())
+            .args(["restore", file, "--users", "--force", "--user", "default"]);
+        assert_fails(&restore.env("KVCTL_PASSWORD", "commanded").output().unwrap(), 1, refusal);
+    }
+    assert!(old.ask("GET k").starts_with("-NOAUTH"));
+}
+
+#[test]
 fn match_evicts_no_key() {
     let store = Store::start("");
     let file = store.path("backup");
