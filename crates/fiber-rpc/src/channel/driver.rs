@@ -18,7 +18,7 @@ use crate::frame::{Decoded, Kind, SendQueue};
 use crate::frame_io::{FrameReader, ReadPace};
 use crate::handshake::{self, Peer};
 use crate::health::ChannelState;
-use crate::status::Status;
+use crate::status::{Code, Status};
 use crate::target::{Place, Target};
 use crate::transport::Transport;
 
@@ -100,7 +100,10 @@ fn connect_first(shared: &Shared, target: &Target, names: &mut Names) -> io::Res
         if !std::mem::replace(&mut has_address, true) && !addresses.contains(&shared.peer()) {
             shared.set_peer(addresses[0]);
         }
-        match connect(shared, place, &addresses) {
+        let mut refusal = None;
+        let result = connect(shared, place, &addresses, &mut refusal);
+        shared.state.with(|state| state.refusal = refusal);
+        match result {
             Ok(greeted) => return Ok(Some(greeted)),
             // The caller's error has the address already.
             Err(error) if target.address().is_some() => return Err(error),
@@ -111,20 +114,41 @@ fn connect_first(shared: &Shared, target: &Target, names: &mut Names) -> io::Res
 }
 
 /// Connects to one of the addresses of `place` and exchanges greetings, all within the connect
-/// timeout.
-fn connect(shared: &Shared, place: &Place, addresses: &[SocketAddr]) -> io::Result<Box<Greeted>> {
+/// timeout. Sets `refusal` as [`Channel::refusal`](super::Channel::refusal) describes it.
+fn connect(
+    shared: &Shared,
+    place: &Place,
+    addresses: &[SocketAddr],
+    refusal: &mut Option<Code>,
+) -> io::Result<Box<Greeted>> {
     let config = &shared.config;
     let deadline = time::now() + config.connect_timeout;
-    let (stream, peer) = Transport::connect(addresses, place.host(), config.tls.as_ref(), deadline)?;
+    let (stream, peer) = Transport::connect(addresses, place.host(), config.tls.as_ref(), deadline)
+        .inspect_err(|error| *refusal = tls_refusal(error))?;
     stream.set_write_timeout(Some(config.write_timeout))?;
     let pace =
         ReadPace { frame_timeout: config.frame_timeout, min_bytes_per_second: config.min_bytes_per_second };
     let mut reader = FrameReader::new(config.frame, pace);
-    let server =
-        greet(shared, &stream, &mut reader, deadline).map_err(|cause| disconnect::no_answer(&cause))?;
-    super::login::run(shared, &stream, &mut reader)?;
+    let server = greet(shared, &stream, &mut reader, deadline).map_err(|cause| {
+        *refusal = match &cause {
+            // With TLS 1.3, a server refuses the client's certificate after the handshake.
+            Disconnect::Read(error) | Disconnect::Write(error) => tls_refusal(error),
+            Disconnect::WentAway(status) => Some(status.code()).filter(|code| *code == Code::InvalidArgument),
+            _ => None,
+        };
+        disconnect::no_answer(&cause)
+    })?;
+    super::login::run(shared, &stream, &mut reader).map_err(|status| {
+        *refusal = Some(status.code());
+        io::Error::other(format!("login failed: {}", status.message()))
+    })?;
     Counters::add(&shared.counters.connects);
     Ok(Box::new(Greeted { stream, place: place.clone(), peer, server, reader }))
+}
+
+/// The transport reports errors of TLS, and no others, as invalid data.
+fn tls_refusal(error: &io::Error) -> Option<Code> {
+    (error.kind() == io::ErrorKind::InvalidData).then_some(Code::InvalidArgument)
 }
 
 /// Sends the greeting and waits for the answer.

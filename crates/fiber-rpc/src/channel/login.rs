@@ -4,7 +4,6 @@
 //! [`CallContext::connection_state`](crate::CallContext::connection_state), where an
 //! [`Interceptor`](crate::intercept::Interceptor) finds it for every later call.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -109,8 +108,8 @@ impl Channel {
 }
 
 /// Runs the login of a channel, if it has one, on a connection whose greetings are exchanged.
-pub(super) fn run(shared: &Shared, stream: &Transport, reader: &mut FrameReader) -> io::Result<()> {
+pub(super) fn run(shared: &Shared, stream: &Transport, reader: &mut FrameReader) -> Result<(), Status> {
     let Some(login) = shared.login.get() else { return Ok(()) };
     let mut calls = LoginCalls { stream, reader, timeout: shared.config.connect_timeout, call_id: u64::MAX };
-    login.log_in(&mut calls).map_err(|status| io::Error::other(format!("login failed: {}", status.message())))
+    login.log_in(&mut calls)
 }

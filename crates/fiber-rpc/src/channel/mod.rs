@@ -149,6 +149,7 @@ impl Channel {
             driver: None,
             health: ChannelState::Disconnected,
             history: History::default(),
+            refusal: None,
         };
         let shared = Shared {
             peer,
@@ -233,6 +234,14 @@ impl Channel {
     /// The state of the peer as the channel sees it now.
     pub fn state(&self) -> ChannelState {
         self.shared().state.read(|state| state.health)
+    }
+
+    /// Returns how a running peer has refused the last attempt to connect: with the code of a
+    /// failed login, or with `InvalidArgument` if the TLS settings do not match. Returns `None` if
+    /// the attempt has succeeded, or has got no answer.
+    #[doc(hidden)]
+    pub fn refusal(&self) -> Option<crate::status::Code> {
+        self.shared().state.read(|state| state.refusal)
     }
 
     /// Waits until the state is no longer `from`, and returns it; `None` once `deadline` has

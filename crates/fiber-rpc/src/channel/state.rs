@@ -21,6 +21,7 @@ use super::{Counters, Shared, driver};
 use crate::disconnect::Disconnect;
 use crate::error::NotSent;
 use crate::health::ChannelState;
+use crate::status::Code;
 use crate::target::Target;
 
 /// Most connections of a channel that drain. One more ends the oldest, and its open calls fail.
@@ -37,6 +38,8 @@ pub(super) struct State {
     pub(super) driver: Option<Fiber>,
     pub(super) health: ChannelState,
     pub(super) history: History,
+    /// See [`Channel::refusal`](super::Channel::refusal).
+    pub(super) refusal: Option<Code>,
 }
 
 pub(super) enum Phase {

@@ -111,4 +111,5 @@ impl Effect {
 pub struct Invariant {
     /// The statement that does not hold, with its operands.
     pub message: String,
+    pub(super) is_overruled: bool,
 }

@@ -16,7 +16,6 @@ use crate::core::message::{
 };
 use crate::core::types::{Entry, EntryId, EntryKind, Index, NodeId, SnapshotMeta, Tag, Term};
 
-use super::forced::OVERRULED;
 use super::loading::{ApplyRound, TakeOver};
 use super::{Core, RoleState, stalls};
 
@@ -189,7 +188,9 @@ impl Core {
         let differs =
             self.log.term_at(id.index).map_or(id.term > self.log.base().term, |term| term != id.term);
         if id.index <= commit && differs {
-            self.fatal(format!("leader's entry {id:?} {OVERRULED} (commit {commit})"));
+            self.fail_as_overruled(format!(
+                "leader's entry {id:?} replaces a committed one (commit {commit})"
+            ));
         }
         self.failed
     }

@@ -19,14 +19,11 @@ use super::Core;
 /// less for any other reason.
 pub const FORCED_TERM_GAP: Term = 1 << 24;
 
-/// Is in the message of each [`Invariant`] by which a node refuses to give up its entries.
-pub(super) const OVERRULED: &str = "replaces a committed one";
-
 impl Invariant {
     /// Whether the cluster has gone on without entries of this node that are or may be committed.
     /// The directory still has them.
     pub fn is_overruled(&self) -> bool {
-        self.message.contains(OVERRULED)
+        self.is_overruled
     }
 }
 
@@ -66,10 +63,15 @@ impl Core {
         self.term < gap_begins || (last.term..gap_begins).contains(&id.term)
     }
 
+    /// Ends the node, because the leader would replace entries that are or may be committed.
+    pub(super) fn fail_as_overruled(&mut self, message: String) {
+        self.fail(Invariant { message, is_overruled: true });
+    }
+
     fn fail_by_force(&mut self, id: EntryId) {
         let last = self.log.last();
-        self.fatal(format!(
-            "after a forced election, the leader's entry {} (term {}) possibly {OVERRULED}: the log of this node ends \
+        self.fail_as_overruled(format!(
+            "after a forced election, the leader's entry {} (term {}) possibly replaces a committed one: the log of this node ends \
              with entry {} (term {})",
             id.index, id.term, last.index, last.term
         ));

@@ -726,7 +726,11 @@ impl Core {
     }
 
     fn fatal(&mut self, message: String) {
+        self.fail(Invariant { message, is_overruled: false });
+    }
+
+    fn fail(&mut self, broken: Invariant) {
         self.failed = true;
-        self.effects.push(Effect::Fatal(Invariant { message }));
+        self.effects.push(Effect::Fatal(broken));
     }
 }
