@@ -159,20 +159,44 @@ pub(crate) fn copy_between(
     copy: impl Fn(Program) -> Result<Reply, String>,
 ) -> Result<(), String> {
     loop {
-        let listed = copy(command("shardlist", []))?;
-        let Reply::Array(parts) = &listed else { return Err(unexpected(&listed)) };
-        let [Reply::Integer(former), pairs @ ..] = &parts[..] else { return Err(unexpected(&listed)) };
-        let pairs =
-            pairs.iter().filter_map(|it| if let Reply::Bulk(it) = it { Some(it.clone()) } else { None });
-        let reply = original(command("sharddiff", pairs))?;
+        let (former, reply) = match recent_changes(&original, &copy) {
+            Some(changes) => changes,
+            None => all_differences(&original, &copy)?,
+        };
         let Reply::Array(parts) = &reply else { return Err(unexpected(&reply)) };
         let [Reply::Integer(revision), Reply::Bulk(effects), Reply::Integer(is_all)] = &parts[..] else {
             return Err(unexpected(&reply));
         };
         let arguments =
-            [word(*former as u64), word(*revision as u64)].into_iter().chain(words(effects.clone()));
+            [word(former as u64), word(*revision as u64)].into_iter().chain(words(effects.clone()));
         if copy(command("shardcopy", arguments))? == Reply::Integer(1) && *is_all == 1 {
             return Ok(());
         }
     }
+}
+
+/// Returns the revision of a copy, and the reply of the original with what has changed since. That
+/// takes no longer if there are many shared keys. Returns `None` if the copy is far behind, or if a
+/// shard fails.
+fn recent_changes(
+    original: impl Fn(Program) -> Result<Reply, String>,
+    copy: impl Fn(Program) -> Result<Reply, String>,
+) -> Option<(i64, Reply)> {
+    let Ok(Reply::Array(parts)) = copy(command("shardsum", [])) else { return None };
+    let [Reply::Integer(former), Reply::Integer(checksum)] = parts[..] else { return None };
+    let reply = original(command("shardsince", [checksum.to_string().into()])).ok()?;
+    (reply != Reply::Null).then_some((former, reply))
+}
+
+/// Returns the revision of a copy, and the reply of the original to a comparison of all keys.
+fn all_differences(
+    original: impl Fn(Program) -> Result<Reply, String>,
+    copy: impl Fn(Program) -> Result<Reply, String>,
+) -> Result<(i64, Reply), String> {
+    let listed = copy(command("shardlist", []))?;
+    let Reply::Array(parts) = &listed else { return Err(unexpected(&listed)) };
+    let [Reply::Integer(former), pairs @ ..] = &parts[..] else { return Err(unexpected(&listed)) };
+    tracing::debug!(target: "kvserver::shards::shared", "all shared keys are compared");
+    let pairs = pairs.iter().filter_map(|it| if let Reply::Bulk(it) = it { Some(it.clone()) } else { None });
+    Ok((*former, original(command("sharddiff", pairs))?))
 }

@@ -72,7 +72,11 @@ impl Shards {
     /// Executes a command about all keys, or about all scripts, in every shard.
     pub(super) fn everywhere(&self, program: &Program, options: RequestOptions) -> Answer<Program> {
         let (call, spec) = row(program);
-        let replies = if spec.has(LUA) {
+        let replies = if spec.name == redis::DATABASE_RULES {
+            // A shard without slots has a copy of the users, too.
+            let run = |shard| self.run_in(shard, std::slice::from_ref(program), options).remove(0);
+            at_once(self.ids(false), run).into_iter().collect::<Result<_, _>>()?
+        } else if spec.has(LUA) {
             // A shard that is down runs no script, and `EVALSHA` does not find its texts.
             let run = |shard| match self.try_in(shard, program, options) {
                 Err(Error::NotExecuted { .. }) if !self.is_own(shard) => None,

@@ -97,6 +97,12 @@ pub const WITNESSES_SINCE: u16 = 10;
 /// How the steps begin that need [`WAY_BACK_SINCE`].
 pub(crate) const WAY_BACK_STEP: &[u8] = b"{\"WayBack\"";
 
+/// The first version that reads users with the rules `db=` and `resetdbs`.
+pub const DATABASE_RULES_SINCE: u16 = 11;
+
+/// The first version that compares the shared keys of two shards by a checksum.
+pub const SHARED_CHECKSUM_SINCE: u16 = 11;
+
 /// The version of the application that all members understand.
 pub fn lowest_version(members: &raft_core::core::Membership) -> u16 {
     members.application().max(FIRST_APPLICATION_VERSION)

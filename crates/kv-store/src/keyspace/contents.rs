@@ -39,6 +39,7 @@ use super::page::Held;
 use super::removals::Removals;
 use super::reserved::{RESERVED, RESERVED_DATABASE};
 use super::sessions::SessionRecord;
+use super::shared_changes::SharedChanges;
 use super::summary::Summary;
 use super::table::Pages;
 use super::times::Times;
@@ -61,6 +62,7 @@ pub(crate) struct Contents {
     pub(crate) departed: Departed,
     pub(crate) arrivals: Arrivals,
     pub(crate) census: Census,
+    pub(crate) shared_changes: SharedChanges,
     pub(crate) hashes: Hashes,
     /// Since when the [usage](super::usage) of keys is counted, by the clock of the log.
     pub(super) usage_began_ms: OnceLock<u64>,
@@ -114,6 +116,7 @@ impl Contents {
             departed: Departed::new(),
             arrivals: Arrivals::default(),
             census: Census::default(),
+            shared_changes: SharedChanges::default(),
             hashes: Hashes::default(),
             usage_began_ms: OnceLock::new(),
             effort: Effort::default(),

@@ -77,6 +77,7 @@ pub mod hashes;
 mod hidden;
 pub(crate) mod removals;
 pub mod sessions;
+pub(crate) mod shared_changes;
 pub(crate) mod summary;
 mod versions;
 

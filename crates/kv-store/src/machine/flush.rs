@@ -30,6 +30,7 @@ impl KvMachine {
         if database == RESERVED_DATABASE {
             // The entry sets the reserved keys again.
             self.hidden = Hidden::default();
+            self.shared.note_all();
         }
         if has_visible_keys {
             // Naming each key would take longer the more of them are still in memory.

@@ -60,6 +60,7 @@ use crate::keyspace::database::Database;
 use crate::keyspace::database_set::DatabaseSet;
 use crate::keyspace::deadlines::Deadlines;
 use crate::keyspace::sessions::SessionTable;
+use crate::keyspace::shared_changes::SharedDigests;
 use crate::keyspace::{Hidden, Pin, Store};
 use crate::pace::{self, Work};
 use entries::Unstored;
@@ -114,6 +115,7 @@ pub struct KvMachine {
     author: u64,
     /// The users may have changed since the last publication.
     has_changed_users: bool,
+    shared: SharedDigests,
     /// An entry with effects was applied, so all members read the newest snapshots.
     has_effects: bool,
     unstored: Box<Unstored>,
@@ -189,6 +191,7 @@ impl KvMachine {
             apply_events: Vec::new(),
             author: 0,
             has_changed_users: false,
+            shared: SharedDigests::default(),
 
             has_effects: false,
             unstored: Box::default(),
@@ -218,6 +221,7 @@ impl KvMachine {
             self.shard.routes.as_ref().is_some_and(|it| it.own.moving(Phase::Frozen).is_some());
         self.note_source();
         self.note_settings();
+        self.load_shared();
         self.complete_census();
         let store = &self.store;
         self.replaced = store.budget.charge(Part::Replaced);

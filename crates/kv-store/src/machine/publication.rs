@@ -48,6 +48,9 @@ impl KvMachine {
         if let Some(counter) = &mut self.shard.counter {
             counter.publish(&self.contents, self.index);
         }
+        if self.shared.has_notes() {
+            self.publish_shared();
+        }
         let summary = self.summary();
         self.contents.publish(summary, self.hidden);
         if self.has_changed_users {

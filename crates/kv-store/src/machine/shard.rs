@@ -1,6 +1,7 @@
 //! What the state machine of a shard does beside applying entries. None of it changes the state:
 //! the leader has checked the slots of each entry.
 
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -14,7 +15,7 @@ use crate::keyspace::WriteBatch;
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::capture::Captured;
 use crate::keyspace::reserved::{
-    self, MAP, OWNERSHIP, READERS_SETTING, RESERVED_DATABASE, SETTING, SOURCE, is_shared,
+    self, MAP, OWNERSHIP, READERS_SETTING, RESERVED, RESERVED_DATABASE, SETTING, SOURCE, is_shared,
 };
 
 #[derive(Debug, Default)]
@@ -96,7 +97,33 @@ impl KvMachine {
         }
         self.shard.has_changed |= key == OWNERSHIP || key == MAP;
         self.contents.may_have_source.fetch_or(key == SOURCE, Ordering::Relaxed);
-        self.store.apply_events.shared_changes.fetch_add(u64::from(is_shared(key)), Ordering::SeqCst);
+        if is_shared(key) {
+            self.store.apply_events.shared_changes.fetch_add(1, Ordering::SeqCst);
+            self.shared.note(key);
+        }
+    }
+
+    /// Computes the checksum of the shared keys of a state that was restored.
+    pub(super) fn load_shared(&mut self) {
+        let shared = &mut self.shared;
+        self.contents.database(RESERVED_DATABASE).visit(
+            Bound::Included(RESERVED),
+            self.index,
+            |key, _, _| {
+                if is_shared(key) {
+                    shared.note(key);
+                }
+                key.starts_with(RESERVED)
+            },
+        );
+        self.publish_shared();
+    }
+
+    pub(super) fn publish_shared(&mut self) {
+        let counts = Default::default();
+        let batch = WriteBatch::for_entry(&self.contents, &counts, self.index, self.time);
+        let value = |key: &[u8]| batch.get_from(RESERVED_DATABASE, key)?.value.into_string();
+        self.shared.publish(&self.contents.shared_changes, value);
     }
 
     /// Takes over what entry `index` has changed about the shards.

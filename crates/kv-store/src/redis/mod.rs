@@ -95,7 +95,7 @@ pub use keys::NO_SUCH_DATABASE;
 pub use local::{Acl, Client, Cluster, Config, HotKeys, Latency, Local, Sentinel, Slowlog};
 pub use number::parse_integer;
 pub use programs::{choose, name_of, name_of_program, run};
-pub use shards::is_between_shards;
+pub use shards::{DATABASE_RULES, is_between_shards};
 pub(crate) use sort::first_pattern;
 pub use spec::{Run, Spec};
 pub use strings::range;

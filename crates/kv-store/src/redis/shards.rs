@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kv_protocol::command::effect::{self, Effect};
 use kv_protocol::command::program::DATABASES;
-use kv_protocol::command::since::{REPAIRS_SINCE, SHARDS_SINCE};
+use kv_protocol::command::since::{DATABASE_RULES_SINCE, REPAIRS_SINCE, SHARDS_SINCE, SHARED_CHECKSUM_SINCE};
 use kv_protocol::command::stop::Stop;
 use kv_protocol::slots::limits::{MAX_SKEW_MS, Vitals, check_clocks};
 use kv_protocol::slots::{self, FIRST_SHARD, Map, Ownership, Phase, SLOTS, Slots, Standing, Step, slot};
@@ -16,6 +16,10 @@ use super::reserved_keys::kept;
 use super::spec::*;
 use super::{Reply, Result, SYNTAX, Words, WriteBatch, count, evaluated, flag, keep_scripts, optional};
 use crate::keyspace::reserved::{self, MAP, RESERVED, RESERVED_DATABASE, SCRIPT, is_hidden, is_shared};
+
+/// A command that does nothing. It succeeds only if all members of all shards can read users with
+/// rules for databases. It is a write, because a follower would answer a read by itself.
+pub const DATABASE_RULES: &str = "databaserules";
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -36,6 +40,13 @@ pub(super) fn rows() -> Vec<Spec> {
     rows.extend(family("server", "", REPAIRS_SINCE, [
         own(write("shardreplace cluster shard incarnation", replace)),
         own(write("shardcorrect cluster shard incarnation correction", correct)),
+    ]));
+    rows.extend(family("server", "", SHARED_CHECKSUM_SINCE, [
+        own(read("shardsum", checksum)),
+        own(read("shardsince checksum", changes_since)),
+    ]));
+    rows.extend(family("server", "", DATABASE_RULES_SINCE, [
+        own(write(DATABASE_RULES, |_, _| Ok(Reply::OK))).flags(ALL_SHARDS),
     ]));
     rows
 }
@@ -305,14 +316,44 @@ fn list(batch: &WriteBatch<'_>, _: Words<'_>) -> Result {
     Ok(Reply::Array([Reply::Integer(ownership(batch)?.copied as i64)].into_iter().chain(pairs).collect()))
 }
 
+/// Returns the revision of this shard's copy, and the checksum for `SHARDSINCE`.
+fn checksum(batch: &WriteBatch<'_>, _: Words<'_>) -> Result {
+    let numbers = [ownership(batch)?.copied, batch.shared_changes().checksum()];
+    Ok(Reply::Array(numbers.map(|number| Reply::Integer(number.cast_signed())).into()))
+}
+
+/// Returns what `SHARDDIFF` would return for a copy with a checksum, or null if only a comparison
+/// of all keys can tell.
+fn changes_since(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let revision = shared_revision(batch)?;
+    let Some(keys) = batch.shared_changes().since(words.integer(1)?.cast_unsigned()) else {
+        return Ok(Reply::Null);
+    };
+    let database = RESERVED_DATABASE;
+    let mut effects = Vec::new();
+    for key in keys {
+        match kept(batch, &key) {
+            _ if effects.len() >= COPY_BYTES => return Ok(Reply::Null),
+            Some(value) => Effect::Set { database, key, value, deadline: 0 }.put(&mut effects),
+            None => Effect::Remove { database, key }.put(&mut effects),
+        }
+    }
+    Ok(Reply::Array(vec![Reply::Integer(revision as i64), Reply::Bulk(effects.into()), flag(true)]))
+}
+
+/// The revision of shard 0 that this shard's shared keys have.
+fn shared_revision(batch: &WriteBatch<'_>) -> Result<u64> {
+    let own = ownership(batch)?;
+    match own.shard {
+        FIRST_SHARD if batch.map().recognises(&own) => Ok(batch.seen_revision()),
+        FIRST_SHARD => Err("ERR shard 0 waits for a repair, or is fenced".into()),
+        _ => Ok(own.copied),
+    }
+}
+
 /// Returns a revision, effects that bring a copy nearer to it, and whether they reach it.
 fn difference(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
-    let own = ownership(batch)?;
-    let revision = match own.shard {
-        FIRST_SHARD if batch.map().recognises(&own) => batch.seen_revision(),
-        FIRST_SHARD => return Err("ERR shard 0 waits for a repair, or is fenced".into()),
-        _ => own.copied,
-    };
+    let revision = shared_revision(batch)?;
     let mut copy: BTreeMap<_, _> = words.tail(1).chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
     let mut effects = Vec::new();
     let mut is_all = true;
@@ -328,7 +369,7 @@ fn difference(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(Reply::Array(vec![Reply::Integer(revision as i64), Reply::Bulk(effects.into()), flag(is_all)]))
 }
 
-/// Applies such effects if the copy is still the one that they were made for. Returns whether it
+/// Applies the effects of `SHARDDIFF` or `SHARDSINCE` if the copy is still the one that they were made for. Returns whether it
 /// is.
 fn copy(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     batch.allow_effects();

@@ -14,6 +14,7 @@ use super::{Bounds, WriteBatch};
 use crate::keyspace::census::Census;
 use crate::keyspace::pin::Pin;
 use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_hidden};
+use crate::keyspace::shared_changes::SharedChanges;
 
 /// Reads a record, unless this thread has read the same one last.
 macro_rules! parsed {
@@ -123,6 +124,10 @@ impl WriteBatch<'_> {
 
     pub(crate) fn census(&self) -> &Census {
         &self.contents.census
+    }
+
+    pub(crate) fn shared_changes(&self) -> &SharedChanges {
+        &self.contents.shared_changes
     }
 
     /// Whether the time of the log was set back while the keys of a move were imported.
