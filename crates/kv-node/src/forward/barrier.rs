@@ -14,7 +14,7 @@ use kv_protocol::source::Phase;
 use kv_store::keyspace::{Pin, View};
 use raft_core::core::{NodeId, Role};
 
-use super::batch::Batch;
+use super::batch::{Batch, Resend};
 use super::forwarder::Forwarder;
 use crate::group::{Forwarding, Group, Operations, RequestOptions};
 use crate::peers::connections::Peers;
@@ -166,6 +166,7 @@ impl ReadBarrier {
             peers: &self.peers,
             frame_bytes: self.config.settings.max_frame_bytes,
             admit: &|| Ok(1),
+            resend: Resend::Allowed.into(),
         };
         let answer = self.forwarder.send_once(leader, &batch, options)?.remove(0);
         // A shard refuses the read, but only after the barrier.

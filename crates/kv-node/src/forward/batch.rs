@@ -1,5 +1,6 @@
 //! `Batch` makes a [`LeaderRequest`] of programs, or of the requests of the Rust client.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -52,6 +53,15 @@ pub trait Routed: Operation {
     /// Whether the operation is a script or contains one: see [`table::runs_lua`].
     fn runs_lua(&self) -> bool {
         false
+    }
+
+    /// Records whether the scripts of the operation have succeeded.
+    fn note_answer(&self, _: &Answer<Self>, _: &Group, _: &LeaderCall<'_>) {}
+
+    /// Records that the leader of a call was lost with the operation in flight. Returns whether the
+    /// records of its scripts allow sending it again.
+    fn note_loss(&self, _: &Group, _: &LeaderCall<'_>) -> bool {
+        true
     }
 
     /// Counts the operation if a store with shards would refuse it or execute it differently.
@@ -158,6 +168,14 @@ impl Routed for Program {
         table::runs_lua(self)
     }
 
+    fn note_answer(&self, answer: &Answer<Program>, group: &Group, call: &LeaderCall<'_>) {
+        call.scripts().note_answer(group, self, answer);
+    }
+
+    fn note_loss(&self, group: &Group, call: &LeaderCall<'_>) -> bool {
+        call.scripts().note_loss(group, self, call.to)
+    }
+
     fn note_cross_slot(&self, cross_slot: &CrossSlotCounters) {
         cross_slot.note_program(self, true);
     }
@@ -214,9 +232,20 @@ fn common_refusal<T>(answers: &[Result<T, Error>]) -> Option<Error> {
     common
 }
 
+/// Whether the scripts of a batch may go to another leader if theirs is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resend {
+    /// No leader was lost so far.
+    Allowed,
+    /// A leader was lost. The operations without an answer are to be sent once more.
+    Due,
+    /// This is the second time that they are sent.
+    Used,
+}
+
 /// Operations that fit into one call, of which the leader answers the first ones. The list of
 /// answers is empty if the leader has died before any operation had an effect, another node leads,
-/// and no operation is a script.
+/// and all operations may be sent again.
 pub(crate) struct Batch<'a, T> {
     pub(crate) operations: Operations<'a, T>,
     pub(crate) group: &'a Group,
@@ -224,6 +253,23 @@ pub(crate) struct Batch<'a, T> {
     pub(crate) frame_bytes: usize,
     /// Returns before each attempt how many operations may start, or the error of the first one.
     pub(crate) admit: &'a dyn Fn() -> Result<usize, Error>,
+    pub(crate) resend: Cell<Resend>,
+}
+
+impl<T: Routed> Batch<'_, T> {
+    /// Decides about the operations that have had no effect at a lost leader. Returns for each
+    /// whether it has a script that must not be sent again.
+    #[cold]
+    fn suspects(&self, call: &LeaderCall<'_>, lost: &[T]) -> Vec<bool> {
+        let is_first_loss = self.resend.get() != Resend::Used;
+        let is_suspect = |it: &T| it.runs_lua() && !(it.note_loss(self.group, call) && is_first_loss);
+        let suspects = Vec::from_iter(lost.iter().map(is_suspect));
+        if !suspects.contains(&true) && lost.iter().any(T::runs_lua) {
+            tracing::debug!(target: "kvserver::forward::batch", "a script is sent once more");
+            self.resend.set(Resend::Due);
+        }
+        suspects
+    }
 }
 
 impl<T: Routed> LeaderRequest for Batch<'_, T> {
@@ -263,10 +309,12 @@ impl<T: Routed> LeaderRequest for Batch<'_, T> {
             frame_bytes: self.frame_bytes,
             deadline,
         };
-        // The operations without a receipt would be sent again. A script among them waits for the
-        // callee instead, whose refusal shows that it is alive.
-        let logged =
-            || call.logged_answers().filter(|answers| !batch.iter().skip(answers.len()).any(T::runs_lua));
+        // The operations without a receipt are sent again. If a script among them must not be, it
+        // waits for the callee instead, whose refusal shows that it is alive.
+        let may_resend = |answers: &Vec<_>| {
+            !self.suspects(call, batch.get(answers.len()..).unwrap_or_default()).contains(&true)
+        };
+        let logged = || call.logged_answers().filter(may_resend);
         // The reads after the last write leave no receipt.
         let last_write = if needs.writes { batch.iter().rposition(|it| it.needs().writes) } else { None };
         let writing = last_write.map(|last| call.writing(last + 1, &logged));
@@ -277,6 +325,12 @@ impl<T: Routed> LeaderRequest for Batch<'_, T> {
         {
             (Ok((answers, index)), _) => {
                 call.note_shown(index);
+                if needs.lua {
+                    batch
+                        .iter()
+                        .zip(&answers)
+                        .for_each(|(it, answer)| it.note_answer(answer, self.group, call));
+                }
                 common_refusal(&answers).map_or(Ok(answers), Err)
             }
             (Err(RunError::NotStarted(reason)), _) => Err(call.refusal(reason)),
@@ -285,7 +339,13 @@ impl<T: Routed> LeaderRequest for Batch<'_, T> {
                 Ok(failed(batch, &Error::OutcomeUnknown { reason }, unreachable))
             }
             (Err(RunError::Unknown(_)), _) if batch.iter().any(T::runs_lua) => {
-                Ok(completed(batch, Vec::new(), &unreachable))
+                let errors = errors_after_loss(&self.suspects(call, batch), &unreachable);
+                if !errors.is_empty() {
+                    return Ok(errors.into_iter().map(Err).collect());
+                }
+                // The forwarder retries after a refusal.
+                self.resend.set(Resend::Used);
+                Err(unreachable)
             }
             (Err(RunError::Refused(reason)), Callee::Shard { shard, .. }) => {
                 Err(Error::Rejected { message: format!("shard {shard}: {reason}") })
@@ -302,18 +362,12 @@ impl<T: Routed> LeaderRequest for Batch<'_, T> {
     }
 
     fn recovered(&self, call: &LeaderCall<'_>, answers: Vec<Answer<Program>>) -> Option<Vec<Answer<T>>> {
-        let unanswered = &self.operations[..call.unanswered.get()];
+        let mut answers = T::FROM_RECEIPTS?(answers);
+        let lost = self.operations.get(answers.len()..call.unanswered.get()).unwrap_or_default();
         let unreachable = Error::refused(Refusal::LeaderUnreachable);
-        T::FROM_RECEIPTS.map(|convert| completed(unanswered, convert(answers), &unreachable))
+        answers.extend(errors_after_loss(&self.suspects(call, lost), &unreachable).into_iter().map(Err));
+        Some(answers)
     }
-}
-
-/// Adds the [errors](errors_after_loss) of a lost call to the answers that its receipts have.
-#[cold]
-fn completed<T: Routed>(batch: &[T], mut answers: Vec<Answer<T>>, refusal: &Error) -> Vec<Answer<T>> {
-    let runs_lua: Vec<bool> = batch.iter().skip(answers.len()).map(T::runs_lua).collect();
-    answers.extend(errors_after_loss(&runs_lua, refusal).into_iter().map(Err));
-    answers
 }
 
 /// The answers to a batch that has failed as a whole. A read without a script is never in doubt: it

@@ -2,10 +2,8 @@
 //! again, unless a second execution does no harm.
 //!
 //! A script may do harm even if it changes nothing, because it may be what has crashed the leader.
-//! So a script is sent again only if it was not sent, or if the node that got it has answered.
-//!
-//! Otherwise one script could crash a majority of the nodes. The cost is that a crash of the leader
-//! gives an error to the scripts in flight.
+//! So after the loss of a leader, only a script that [has succeeded before](super::scripts) is sent
+//! again, and only once. Otherwise one script could crash all nodes.
 
 use kv_protocol::command::{Error, Refusal};
 
@@ -55,13 +53,14 @@ pub(crate) fn decide(error: &Error, retry: Retry, may_wait: bool) -> Decision {
 }
 
 /// Returns the errors for the operations of a call that the leader has not answered, and that are
-/// known to have had no effect. `runs_lua` has an item for each of them.
+/// known to have had no effect. `is_suspect` says for each of them whether it has a script that must
+/// not be sent again.
 ///
-/// Without a script there are no errors, and the operations are sent again. Otherwise each script
-/// gets an unknown outcome, because client libraries retry a refusal by themselves. The other
-/// operations get `refusal`, so that none overtakes a script.
-pub(super) fn errors_after_loss(runs_lua: &[bool], refusal: &Error) -> Vec<Error> {
-    if !runs_lua.contains(&true) {
+/// Without such a script there are no errors, and the operations are sent again. Otherwise each of
+/// these scripts gets an unknown outcome, because client libraries retry a refusal by themselves.
+/// The other operations get `refusal`, so that none overtakes a script.
+pub(super) fn errors_after_loss(is_suspect: &[bool], refusal: &Error) -> Vec<Error> {
+    if !is_suspect.contains(&true) {
         return Vec::new();
     }
     tracing::debug!(
@@ -69,7 +68,7 @@ pub(super) fn errors_after_loss(runs_lua: &[bool], refusal: &Error) -> Vec<Error
         "a script is not sent again: its leader has not answered"
     );
     let unknown = Error::OutcomeUnknown { reason: SCRIPT_LOST.to_owned() };
-    runs_lua.iter().map(|is_script| if *is_script { &unknown } else { refusal }).cloned().collect()
+    is_suspect.iter().map(|is_suspect| if *is_suspect { &unknown } else { refusal }).cloned().collect()
 }
 
 /// Whether an error of the own group means that the leadership has left this node.
@@ -98,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_call_fails_only_if_it_has_a_script() {
+    fn a_lost_call_fails_only_if_it_has_a_suspect_script() {
         let refusal = Error::refused(Refusal::LeaderUnreachable);
         let unknown = Error::OutcomeUnknown { reason: SCRIPT_LOST.to_owned() };
         assert_eq!(errors_after_loss(&[], &refusal), []);

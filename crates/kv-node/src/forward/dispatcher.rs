@@ -1,6 +1,7 @@
 //! `Dispatcher` has one shard execute a batch. It checks the limits, lets a follower answer reads,
 //! and gives the rest to the [`Forwarder`].
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,7 +15,7 @@ use kv_protocol::wire::shards::{describe, fetch_events};
 use kv_store::keyspace::apply_events::ApplyEvent;
 use kv_store::keyspace::relay;
 
-use super::batch::{Batch, Routed};
+use super::batch::{Batch, Resend, Routed};
 use super::clients::Clients;
 use super::forwarder::{Destination, Forwarder};
 use super::leaders::LeaderCache;
@@ -126,12 +127,24 @@ impl Dispatcher {
     ///
     /// # Errors
     /// The shard has executed none of the operations.
+    #[inline(always)]
     pub(super) fn dispatch<T: Routed>(
         &self,
         to: Destination,
         operations: &Operations<'_, T>,
         options: RequestOptions,
         refusal: &dyn Fn() -> Option<Refusal>,
+    ) -> Result<Vec<Answer<T>>, Error> {
+        self.send(to, operations, options, refusal, Resend::Allowed)
+    }
+
+    fn send<T: Routed>(
+        &self,
+        to: Destination,
+        operations: &Operations<'_, T>,
+        options: RequestOptions,
+        refusal: &dyn Fn() -> Option<Refusal>,
+        resend: Resend,
     ) -> Result<Vec<Answer<T>>, Error> {
         let part = match self.fitting(operations) {
             Ok([]) => return Ok(Vec::new()),
@@ -154,13 +167,38 @@ impl Dispatcher {
             peers: &self.peers,
             frame_bytes: self.config.settings.max_frame_bytes,
             admit: &admit,
+            resend: Cell::new(resend),
         };
         loop {
             let answers = self.forwarder.send(to, &batch, options)?;
-            if !answers.is_empty() {
+            if batch.resend.get() == Resend::Due {
+                return self.send_rest(to, part, answers, options, refusal);
+            } else if !answers.is_empty() {
                 return Ok(answers);
             }
         }
+    }
+
+    /// Sends the operations that have no answer from a lost leader a second time.
+    #[cold]
+    fn send_rest<T: Routed>(
+        &self,
+        to: Destination,
+        operations: &[T],
+        mut answers: Vec<Answer<T>>,
+        options: RequestOptions,
+        refusal: &dyn Fn() -> Option<Refusal>,
+    ) -> Result<Vec<Answer<T>>, Error> {
+        // No operation may overtake one that has failed.
+        if matches!(answers.last(), Some(Err(_))) {
+            return Ok(answers);
+        }
+        match self.send(to, &operations[answers.len()..].into(), options, refusal, Resend::Used) {
+            Ok(rest) => answers.extend(rest),
+            Err(error) if answers.is_empty() => return Err(error),
+            Err(error) => answers.push(Err(error)),
+        }
+        Ok(answers)
     }
 
     pub(crate) fn clients(&self) -> &Clients {

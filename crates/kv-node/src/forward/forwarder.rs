@@ -30,6 +30,7 @@ use super::in_flight::{Callee, InFlight};
 use super::leaders::{self, LeaderCache, Remote, identity};
 use super::programs::Writing;
 use super::receipts::ReplyRecovery;
+use super::scripts::ScriptRecords;
 use crate::group::{Answer, Dialect, Forwarding, Group, RequestOptions};
 use crate::members::Roster;
 use crate::peers::connections::Peers;
@@ -134,13 +135,19 @@ pub struct Forwarded {
     /// The clock of the member that this node has last forwarded a write to.
     leader_clock: Spin<Option<Reading>>,
     batches: Arc<Counter>,
+    scripts: ScriptRecords,
 }
 
 impl Forwarded {
     pub fn new(metrics: &Registry) -> Forwarded {
         let batches =
             metrics.counter("kv_forwarded_total", "Batches of requests forwarded to the leader.", &[]);
-        Forwarded { shown_by_leader: AtomicU64::new(0), leader_clock: Spin::default(), batches }
+        Forwarded {
+            shown_by_leader: AtomicU64::new(0),
+            leader_clock: Spin::default(),
+            batches,
+            scripts: ScriptRecords::default(),
+        }
     }
 }
 
@@ -428,6 +435,10 @@ impl LeaderCall<'_> {
             give_up: self.options.deadline + ANSWER_TIME + self.forwarder.group.round_trip() * 2,
             logged,
         }
+    }
+
+    pub(super) fn scripts(&self) -> &ScriptRecords {
+        &self.forwarder.forwarded.scripts
     }
 
     pub(super) fn count_batch(&self) {

@@ -21,3 +21,4 @@ pub(crate) mod programs;
 pub mod reads;
 pub mod receipts;
 pub mod scan;
+mod scripts;

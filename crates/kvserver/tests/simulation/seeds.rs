@@ -56,7 +56,7 @@ const RARE_PATHS: &[&str] = &[
     "ONCE is retried",
     "the rest of a pipeline is refused",
     "a forwarded write is answered from the log",
-    "a script is not sent again",
+    "a script is sent once more",
     "a forwarded write may be late, and is refused",
     "a consumer leaves",
     "a kept reply is returned again",

@@ -1,5 +1,6 @@
 //! Scripts.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::sim::network;
@@ -7,8 +8,9 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 
 use super::scenario;
-use crate::client::Value;
+use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout};
+use crate::machine::Machine;
 use crate::simulate::concurrently;
 use crate::trace;
 
@@ -67,7 +69,7 @@ fn a_script_that_runs_again_keeps_its_place_and_counts_once() {
 }
 
 #[test]
-fn a_script_whose_leader_has_died_is_not_sent_to_the_next_one() {
+fn a_new_script_whose_leader_has_died_is_not_sent_to_the_next_one() {
     with_key(|cluster, shard| {
         let mut cases = vec![
             (READ.to_owned(), "UNKNOWN"),
@@ -115,8 +117,137 @@ fn a_script_in_the_log_gets_its_reply_after_its_leader_has_died() {
         time::sleep(Duration::from_millis(50));
         leader.crash();
         assert_eq!(client.reply(), Value::Integer(2));
-        assert_eq!(client.reply().error_code(), Some("UNKNOWN"));
+        assert_eq!(client.reply().number(), 2, "the script without a receipt goes to the next leader");
         assert_eq!(client.call("GET k").number(), 2);
+    });
+}
+
+/// Sends each of `cases` from its own client at `node`, and has the frozen leader of a shard meet
+/// its `end` with all of them in flight. Returns the error codes of each.
+fn codes_after_loss(
+    cluster: &Cluster,
+    shard: usize,
+    node: &Arc<Machine>,
+    cases: &[&str],
+    end: impl FnOnce(&Machine),
+) -> Vec<String> {
+    let leader = cluster.leader(shard);
+    let mut clients = Vec::from_iter(cases.iter().map(|_| node.connect()));
+    leader.freeze();
+    network::set_splits(false);
+    clients.iter_mut().zip(cases).for_each(|(client, lines)| client.send(lines));
+    time::sleep(Duration::from_millis(20));
+    network::set_splits(true);
+    end(&leader);
+    clients.iter_mut().zip(cases).map(|(client, lines)| client.codes(lines)).collect()
+}
+
+/// Loads a library with the function `name`, which runs `body`.
+fn load_function(client: &mut Client, name: &str, body: &str) {
+    let code = format!("#!lua name={name}\nredis.register_function('{name}', function(keys) {body} end)");
+    let request =
+        format!("*4\r\n$8\r\nFUNCTION\r\n$4\r\nLOAD\r\n$7\r\nREPLACE\r\n${}\r\n{code}\r\n", code.len());
+    client.send_bytes(request.as_bytes());
+    assert_eq!(client.reply().text(), name);
+}
+
+#[test]
+fn a_script_that_has_succeeded_before_goes_to_the_next_leader_and_takes_effect_once() {
+    for end in [Machine::kill, Machine::crash, |_: &Machine| ()] {
+        with_key(|cluster, shard| {
+            let node = &cluster.followers(0)[0];
+            let mut client = node.connect();
+            load_function(&mut client, "f", "return redis.call('INCR', keys[1])");
+            let digest = client.call(r#"SCRIPT LOAD "return redis.call('INCRBY', KEYS[1], 1)""#);
+            let by_digest = format!("EVALSHA {} 1 k", digest.text());
+            let transaction = format!("MULTI\n{COUNT}\nEXEC");
+            let pipeline = format!("INCR k\n{READ}\n{COUNT}");
+            let cases = [COUNT, READ, &by_digest, "FCALL f 1 k", &transaction, &pipeline];
+            // The follower applies the library.
+            time::sleep(Duration::from_secs(1));
+            cases.iter().for_each(|lines| assert_eq!(client.call(lines).error_code(), None));
+            let codes = codes_after_loss(cluster, shard, node, &cases, end);
+            assert_eq!(codes, ["-", "-", "-", "-", "- - -", "- - -"]);
+            assert_eq!(client.call("GET k").number(), 12);
+        });
+    }
+}
+
+#[test]
+fn a_script_that_has_succeeded_at_another_node_goes_to_the_next_leader() {
+    scenario(Layout::default(), |cluster| {
+        assert_eq!(cluster.leader(0).connect().call(COUNT), Value::Integer(1));
+        time::sleep(Duration::from_secs(1));
+        let node = &cluster.followers(0)[0];
+        assert_eq!(codes_after_loss(cluster, 0, node, &[COUNT], Machine::kill), ["-"]);
+        assert_eq!(node.connect().call("GET k").number(), 2);
+    });
+}
+
+#[test]
+fn code_that_has_only_failed_or_was_only_loaded_or_has_changed_is_not_sent_to_the_next_leader() {
+    scenario(Layout::default(), |cluster| {
+        let node = &cluster.followers(0)[0];
+        let mut client = node.connect();
+        let failing = r#"EVAL "error('no')" 0"#;
+        assert_eq!(client.call(failing).error_code(), Some("ERR"));
+        let loaded = format!("EVALSHA {} 0", client.call(r#"SCRIPT LOAD "return 1""#).text());
+        for body in ["return 1", "return 2"] {
+            load_function(&mut client, "f", body);
+            time::sleep(Duration::from_secs(1));
+            if body == "return 1" {
+                assert_eq!(client.call("FCALL f 0"), Value::Integer(1));
+            }
+        }
+        let codes = codes_after_loss(cluster, 0, node, &[failing, &loaded, "FCALL f 0"], Machine::kill);
+        assert_eq!(codes, ["UNKNOWN"; 3]);
+    });
+}
+
+#[test]
+fn a_script_that_ends_its_leaders_is_not_sent_to_a_third_one() {
+    for command in ["EVAL", "EVAL_RO"] {
+        scenario(Layout { nodes: 5, ..Layout::default() }, |cluster| {
+            let node = &cluster.followers(0)[0];
+            cluster.set_priority(node, -1).unwrap();
+            cluster.set_latency(node, &(Duration::from_millis(10)..=Duration::from_millis(10)));
+            let script = format!(r#"{command} "redis.log(2, 'text') return 1" 0"#);
+            let mut client = node.connect();
+            assert_eq!(client.call(&script), Value::Integer(1));
+            let before = trace::count("from a script");
+            client.send(&script);
+            for runs in 1..=2 {
+                let deadline = time::now() + Duration::from_secs(10);
+                while trace::count("from a script") < before + runs {
+                    assert!(time::now() < deadline, "leader {runs} does not get the script");
+                    time::sleep(Duration::from_millis(2));
+                }
+                // The reply is still on its way.
+                let leader = cluster.leader(0);
+                cluster.reset_connections(&leader);
+                leader.kill();
+            }
+            assert_eq!(client.reply().error_code(), Some("UNKNOWN"));
+            assert_eq!(trace::count("from a script"), before + 2);
+            assert_eq!(client.call(&script), Value::Integer(1));
+        });
+    }
+}
+
+#[test]
+fn a_library_reaches_the_other_shards_without_a_comparison_of_all_libraries() {
+    with_key(|cluster, _| {
+        let mut client = cluster.followers(0)[0].connect();
+        load_function(&mut client, "first", "return 0");
+        time::sleep(Duration::from_secs(1));
+        let comparisons = trace::count("all shared keys are compared");
+        for number in 0..20 {
+            load_function(&mut client, &format!("f{}", number % 7), &format!("return {number}"));
+            assert_eq!(client.call(&format!("FCALL f{} 1 k", number % 7)), Value::Integer(number));
+        }
+        assert_eq!(client.call("FUNCTION DELETE first\nFCALL first 1 k").error_code(), Some("ERR"));
+        assert_eq!(client.call("FLUSHALL\nFUNCTION DELETE f0\nFCALL f1 1 k"), Value::Integer(15));
+        assert_eq!(trace::count("all shared keys are compared"), comparisons);
     });
 }
 
