@@ -163,7 +163,7 @@ settings! {
     resp_tls_v13_only: bool = "off", "on or off", switch,
         "Whether resp_tls_port rejects clients that use TLS 1.2.";
     rename_commands: Renames = "", "pairs of a command and its new name, separated by blanks", str::parse,
-        "Renames commands for Redis clients and scripts, as rename-command of Redis. An empty name in quotes disables a command. It does not apply to kvctl and the Rust client. Equal on all nodes.", equal in Store;
+        "Renames commands for Redis clients and scripts, as rename-command of Redis. An empty name in quotes disables a command. kvctl and the Rust client lack a disabled command, and without the cluster secret also a renamed one. Equal on all nodes.", equal in Store;
     hello_server: String = "moon", "text", text,
         "What HELLO returns as the name of the server. Set it to redis for clients that check it, as redis-py does before it enables client-side caching.";
     strict_ports: bool = "off", "on or off", switch,

@@ -19,9 +19,10 @@ use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::time;
 use kv_config::Password;
-use kv_protocol::command::{Error, Program, Refusal};
+use kv_protocol::command::{Call, Error, Program, Refusal};
 use kv_protocol::slots::FIRST_SHARD;
-use kv_store::acl::{Cache, DEFAULT, Denied, Directory, User, record};
+use kv_store::acl::{Cache, DEFAULT, Denied, Directory, Sight, User, record};
+use kv_store::redis::renames::Renames;
 use kv_store::redis::{self, AsWords};
 
 use super::config::Timeouts;
@@ -112,7 +113,7 @@ pub(super) struct Login {
 
 /// What a connection has begun, and needs its rights for as long as it lasts.
 pub(super) struct Lasting {
-    pub(super) requests: Vec<Vec<Bytes>>,
+    pub(super) requests: Vec<Call>,
     pub(super) is_replica: bool,
     pub(super) is_tracking: bool,
 }
@@ -218,9 +219,9 @@ impl Login {
             return false;
         }
         let Lasting { requests, is_replica, is_tracking } = lasting();
-        let is_denied = |request: &Vec<Bytes>| !is_logged_in || user.check(&&request[..]).is_err();
+        let is_denied = |call: &Call| !is_logged_in || user.check(call.database, &&call.words[..]).is_err();
         requests.iter().any(is_denied)
-            || (is_replica && !user.may_back_up())
+            || (is_replica && check_replica(user).is_err())
             || (is_tracking && !user.still_reads(&self.user))
     }
 
@@ -241,12 +242,8 @@ impl Login {
     }
 
     /// Checks a request, see [`User::check`].
-    pub(super) fn check(&self, words: &impl AsWords) -> Result<(), Denied> {
-        self.user.check(words)
-    }
-
-    pub(super) fn may_back_up(&self) -> bool {
-        self.user.may_back_up()
+    pub(super) fn check(&self, database: u8, words: &impl AsWords) -> Result<(), Denied> {
+        self.user.check(database, words)
     }
 
     /// The user as the login knows it.
@@ -463,6 +460,12 @@ impl Access {
     pub(super) fn login_deadline(&self) -> Instant {
         time::now() + LEADER_TIMEOUT + self.node.round_trip() * 6
     }
+}
+
+/// Checks that a user may get all data, as a replica does. Renaming `PSYNC` is what keeps replicas
+/// out, so other renamed commands do not count.
+pub(super) fn check_replica(user: &User) -> Result<(), &'static str> {
+    Sight::of(user, &Renames::default()).check_backup()
 }
 
 /// Whether a client at an address may connect.

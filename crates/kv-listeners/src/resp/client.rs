@@ -141,7 +141,9 @@ impl Client {
             .chain(is_monitor.then(|| vec!["monitor".into()]))
             .chain(is_tracking.then(|| vec!["client".into(), "tracking".into()]))
             .chain(replication.map(|command| vec![command.into()]))
-            .chain(self.blocked_in.lock(|call| call.clone()).map(|call| call.words.clone()))
+            // These commands use no database.
+            .map(|words| Call { database: 0, words })
+            .chain(self.blocked_in.lock(|call| call.clone()).map(Arc::unwrap_or_clone))
             .collect();
         Lasting { requests, is_replica: replication.is_some(), is_tracking }
     }

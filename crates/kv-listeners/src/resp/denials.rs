@@ -21,11 +21,11 @@ pub(super) struct Entry {
     /// [`Denials::note`] numbers the entries.
     pub(super) id: u64,
     pub(super) count: u64,
-    /// `command`, `key`, `channel` or `auth`.
+    /// `command`, `key`, `channel`, `database` or `auth`.
     pub(super) reason: &'static str,
     /// `toplevel` or `multi`.
     pub(super) context: &'static str,
-    /// The command or the key.
+    /// The command, the key, the channel or the number of the database.
     pub(super) object: Bytes,
     pub(super) user: Bytes,
     /// When the last of them happened.

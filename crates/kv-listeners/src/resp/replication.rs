@@ -114,11 +114,7 @@ impl<'a> Master<'a> {
     /// The reply that refuses it.
     pub(super) fn admit(&self, words: Arguments<'_>) -> Result<Start<'a>, String> {
         let node = &self.server.node;
-        if !self.login.may_back_up() {
-            return Err(
-                "NOPERM a replica needs the right to back up: GET on all keys, and ACL LIST".to_owned()
-            );
-        }
+        super::access::check_replica(&self.login.rights()).map_err(|reason| format!("NOPERM {reason}"))?;
         self.refuse_part(node.routes().is_some())?;
         let is_psync = words.len() > 1;
         let greeting = is_psync.then(|| format!("+FULLRESYNC {} 0\r\n", random_id()));

@@ -17,6 +17,7 @@ use kv_process::runtime::placement::Placement;
 use kv_process::runtime::spawn_for;
 use kv_protocol::wire::hot_keys::KeyTotals;
 use kv_protocol::wire::proto::ClientsResponse;
+use kv_store::acl::Sight;
 use kv_store::redis::monitor::Monitors;
 use kv_store::redis::{NO_SUCH_DATABASE, Spec, session};
 
@@ -256,8 +257,8 @@ impl ServerHandle {
 
     /// Returns the requests for the hottest keys, for `kvctl top`. The first call begins to count.
     #[doc(hidden)]
-    pub fn hot_keys(&self) -> KeyTotals {
-        self.state.hot_keys.for_top()
+    pub fn hot_keys(&self, sight: &Sight<'_>) -> KeyTotals {
+        self.state.hot_keys.for_top(sight)
     }
 }
 

@@ -196,8 +196,8 @@ impl Scripts {
                 users.directory(record.and_then(|item| item.value.into_string()), &Password::default());
             let user = users.user(&name).map_or_else(|| Arc::new(User::without_rights()), Arc::clone);
             let name = name.clone();
-            Box::new(move |words| {
-                user.check(&words)
+            Box::new(move |database, words| {
+                user.check(database, &words)
                     .map_err(|denied| format!("ERR ACL failure in script: {}", denied.reason(&name)))
             })
         })

@@ -1,7 +1,10 @@
 //! What the rules of users name: rows of the table of commands, and sets of them.
 
+use std::sync::LazyLock;
+
 use kv_protocol::table::{self, MAX_ROWS};
 
+pub(super) const SYNTAX: &str = "Syntax error";
 pub(super) const UNKNOWN: &str = "Unknown command or category name in ACL";
 
 /// Categories of Redis 8 and its modules that have no command here.
@@ -43,6 +46,27 @@ pub(super) fn find(name: &str) -> Result<Named, &'static str> {
     }
 }
 
+/// Refuses the first arguments that Redis refuses in a new rule: an empty one, and one with a `|`.
+/// Stored users may have them.
+///
+/// # Errors
+/// Redis' text.
+pub(super) fn check_new(name: &str, is_allowed: bool) -> Result<(), &'static str> {
+    let Some((command, argument)) = name.rsplit_once('|').filter(|_| is_allowed) else { return Ok(()) };
+    match find(command)? {
+        Named::First(..) => Err(UNKNOWN),
+        Named::Rows(_) if argument.is_empty() && !command.contains('|') => Err(SYNTAX),
+        Named::Rows(_) => Ok(()),
+    }
+}
+
+/// Whether a row is a Redis command that reads keys itself. A script needs rights for its commands.
+pub(super) fn reads(row: usize) -> bool {
+    use table::flags::{INTERNAL, LUA, READONLY};
+    let row = &table::signatures()[row];
+    row.has(READONLY) && !row.has(LUA | INTERNAL) && row.is_in("read")
+}
+
 /// A set of rows.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rights([u64; MAX_ROWS / 64]);
@@ -50,6 +74,16 @@ pub(super) struct Rights([u64; MAX_ROWS / 64]);
 impl Rights {
     pub(super) fn has(&self, row: usize) -> bool {
         self.0[row / 64] & 1 << (row % 64) != 0
+    }
+
+    /// Whether one of the rows [`reads`].
+    pub(super) fn reads(&self) -> bool {
+        static READING: LazyLock<Rights> = LazyLock::new(|| {
+            let mut rows = Rights::default();
+            (0..table::signatures().len()).for_each(|row| rows.set(row, reads(row)));
+            rows
+        });
+        self.0.iter().zip(&READING.0).any(|(own, reading)| own & reading != 0)
     }
 
     pub(super) fn set(&mut self, row: usize, is_in: bool) {

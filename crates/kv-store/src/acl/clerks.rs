@@ -1,27 +1,59 @@
-//! The rights of a user on the peer port. Each request of a clerk counts as the Redis command with
-//! the same effect, so one set of rules holds on both ports.
+//! The rights of a caller on the peer port. Each request counts as the Redis commands with the same
+//! effect, so one set of rules holds on all ports. A request for another database than 0 includes
+//! the `SELECT` that a Redis client would need.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_protocol::command::change::Scope;
 use kv_protocol::command::load::{Content, Entry};
-use kv_protocol::command::{Call, Compare, Program, Read, Request, Write};
+use kv_protocol::command::{Call, Compare, Condition, Program, Read, Request, Write};
 
-use super::{Denied, Directory, User};
-use crate::redis;
+use super::{DEFAULT, Denied, Directory, Sight, User};
+use crate::keyspace::reserved::RESERVED;
+use crate::redis::renames::Renames;
+use crate::redis::spec::{INTERNAL, MISSING};
+use crate::redis::{self, Spec};
 
-/// A user whose password is right. The error of each check names what the user may not do.
+const UNKNOWN: &str = "unknown command, or wrong number of arguments";
+
+/// What a caller may do. The error of each check names what it may not do.
 pub struct Rights {
     name: Bytes,
     user: Arc<User>,
+    /// The peer port knows no new names, so the caller lacks the commands that these hide.
+    renames: Renames,
+    /// Whether the caller has not logged in as a user. The commands of the tools are then free, and
+    /// only Redis commands can be disabled.
+    is_administrator: bool,
 }
 
 impl Rights {
     /// Returns the rights of the user with this name and this [hash](super::hash) of its password.
     pub fn of(users: &Directory, name: &Bytes, password_hash: &str) -> Option<Rights> {
-        let user = users.user(name).filter(|user| user.admits(password_hash))?;
-        Some(Rights { name: name.clone(), user: Arc::clone(user) })
+        let user = Arc::clone(users.user(name).filter(|user| user.admits(password_hash))?);
+        Some(Rights { name: name.clone(), user, renames: Renames::default(), is_administrator: false })
+    }
+
+    /// Returns the rights of a caller that is no user and no node.
+    pub fn of_administrator() -> Rights {
+        let user = Arc::new(User::initial(None));
+        Rights {
+            name: Bytes::from_static(DEFAULT),
+            user,
+            renames: Renames::default(),
+            is_administrator: true,
+        }
+    }
+
+    /// Takes away the commands that `renames` hides.
+    pub fn without(self, renames: Renames) -> Rights {
+        Rights { renames, ..self }
+    }
+
+    /// Returns what the caller may learn of keys.
+    pub fn sight(&self) -> Sight<'_> {
+        Sight::of(&self.user, &self.renames)
     }
 
     /// Whether any password is right.
@@ -52,8 +84,9 @@ impl Rights {
                 Write::Append { key, value } => self.check("append", [key, value]),
                 Write::Delete { keys } => self.check("del", keys),
                 Write::Increment { key, .. } => self.check("incrby", [key, &Bytes::new()]),
-                Write::PutMany { pairs, .. } => {
-                    self.check("mset", pairs.iter().flat_map(|(key, value)| [key, value]))
+                Write::PutMany { pairs, condition } => {
+                    let command = if *condition == Condition::IfAbsent { "msetnx" } else { "mset" };
+                    self.check(command, pairs.iter().flat_map(|(key, value)| [key, value]))
                 }
                 Write::Take { key } => self.check("getdel", [key]),
                 Write::OpenSession => Ok(()),
@@ -88,20 +121,17 @@ impl Rights {
         if scope.is_prefix { self.check_prefix(&scope.key) } else { self.check("get", [&scope.key]) }
     }
 
-    /// Checks a look at the hot keys. It shows only those that the user [may
-    /// read](Rights::may_read).
+    /// Checks a look at the hot keys. It shows only those in the caller's [sight](Rights::sight).
     pub fn check_hot_keys(&self) -> Result<(), String> {
-        self.check("hotkeys start", []).and_then(|()| self.check("hotkeys get", []))
+        self.check("hotkeys start", [])?;
+        self.check("hotkeys get", [])?;
+        self.sight().check_listing().map_err(str::to_owned)
     }
 
-    /// Whether a pattern of the user lets it read a key.
-    pub fn may_read(&self, key: &[u8]) -> bool {
-        self.user.may_read(key)
-    }
-
-    /// Checks a backup: it has all keys, and the users with the hashes of their passwords.
+    /// Checks a backup, see [`Sight::check_backup`].
     pub fn check_backup(&self) -> Result<(), String> {
-        self.check_prefix(b"").and_then(|()| self.check("acl list", []))
+        ["get", "dump", "acl"].into_iter().try_for_each(|command| self.check_name(command))?;
+        self.sight().check_backup().map_err(str::to_owned)
     }
 
     /// Checks a change of the members.
@@ -119,10 +149,14 @@ impl Rights {
         self.check("cluster failover", [])
     }
 
+    /// Checks a request for the names and values of all keys of database 0 with a prefix.
     fn check_prefix(&self, prefix: &[u8]) -> Result<(), String> {
-        let refusal =
-            || format!("this user may not read all keys that begin with \"{}\"", prefix.escape_ascii());
-        if self.user.reads_all_with(prefix) { Ok(()) } else { Err(refusal()) }
+        self.check_name("get")?;
+        if self.sight().shows_all(0, prefix, "get") {
+            return Ok(());
+        }
+        let prefix = prefix.escape_ascii();
+        Err(format!("this user may not read all keys that begin with \"{prefix}\": that needs SCAN and GET"))
     }
 
     fn check_calls(&self, compares: &[Compare], calls: &[Call]) -> Result<(), String> {
@@ -132,59 +166,51 @@ impl Rights {
         calls.iter().try_for_each(|call| self.check_call(call.database, &call.words))
     }
 
-    /// Checks the entries of a `LOAD`: a string counts as `SET`, and a collection as `RESTORE`.
-    fn check_load(&self, entries: &Bytes) -> Result<(), String> {
-        let none = Bytes::new();
-        Entry::take_all(entries).map_err(|error| error.to_string())?.into_iter().try_for_each(|entry| {
-            let key = entries.slice_ref(entry.key);
-            match entry.content {
-                Content::String(_) => self.check("set", [&key, &none]),
-                Content::Records(..) | Content::Staged(_) => self.check("restore", [&key, &none, &none]),
-            }
-        })
-    }
-
-    /// Checks the words of `command` and `arguments` in the first database.
+    /// Checks the words of `command` and `arguments` in database 0.
     fn check<'a>(
         &self,
         command: &'static str,
         arguments: impl IntoIterator<Item = &'a Bytes>,
     ) -> Result<(), String> {
+        self.check_in(0, command, arguments)
+    }
+
+    fn check_in<'a>(
+        &self,
+        database: u8,
+        command: &'static str,
+        arguments: impl IntoIterator<Item = &'a Bytes>,
+    ) -> Result<(), String> {
         let words = command.split(' ').map(Bytes::from).chain(arguments.into_iter().cloned());
-        self.check_call(0, &words.collect::<Vec<Bytes>>())
+        self.check_call(database, &words.collect::<Vec<Bytes>>())
     }
 
     fn check_call(&self, database: u8, words: &[Bytes]) -> Result<(), String> {
-        if self.user.has_all_data() && self.user.check(&words).is_ok() {
+        if self.renames.is_empty() && self.user.has_all_data() && self.user.check(database, &words).is_ok() {
             return Ok(());
         }
-        const UNKNOWN: &str = "unknown command, or wrong number of arguments";
         // The rules pass what the Redis port refuses before it asks them.
         let spec = redis::find(&words).ok_or(UNKNOWN)?;
-        if spec.check_reserved(database, &words).is_err()
-            || redis::is_between_shards(words)
-            || redis::is_from_source(words)
-        {
-            // The keys of the server hold the users. Who may change these can get any right.
-            return self.check("acl setuser", [&Bytes::new()]);
+        let is_reserved = spec.check_reserved(database, &words).is_err();
+        if is_reserved {
+            self.check_all_rights()?;
         }
-        if spec.name == "records" && words.len() == 5 {
-            return self.check("restore", &words[1..4]);
-        }
-        match (spec.name, words) {
-            ("load", [_, _, _, entries]) => return self.check_load(entries),
-            ("loadpart" | "loaddrop", [_, key, ..]) => {
-                return self.check("restore", [key, &Bytes::new(), &Bytes::new()]);
-            }
-            ("loadcheck", [_, key, ..]) => return self.check("dump", [key]),
-            _ => {}
-        }
-        if spec.name == "revision" {
-            return self.check("exists", &words[1..]);
+        if spec.has(INTERNAL) {
+            let is_decided = is_reserved || self.is_administrator;
+            return if is_decided { Ok(()) } else { self.check_internal(spec, database, words) };
+        } else if is_reserved && has_only_reserved_keys(spec, words) {
+            return Ok(());
         }
         // Rights to members and leadership are those to subcommands without a function.
-        if !spec.has(redis::spec::MISSING) && spec.check(&words).is_err() {
+        if !spec.has(MISSING) && spec.check(&words).is_err() {
             return Err(UNKNOWN.to_owned());
+        }
+        self.check_name(spec.command().name)?;
+        if database != 0 {
+            self.check_name("select")?;
+        }
+        if !self.user.may_select(database) {
+            return Err(format!("this user may not select database {database}"));
         }
         if let Some(inner) = spec.inner(&words) {
             if redis::find(&inner).is_some_and(|other| other.id == spec.id) {
@@ -192,12 +218,59 @@ impl Rights {
             }
             self.check_call(database, &words[inner.1..])?;
         }
-        self.user.check(&words).map_err(|denied| match denied {
+        self.user.check(database, &words).map_err(|denied| match denied {
+            Denied::Database { .. } => {
+                format!("this user may not use one of the databases of '{}'", spec.name)
+            }
             Denied::Command(name) => format!("this user may not run the command '{name}'"),
             Denied::Channel(_) => format!("this user may not use one of the channels of '{}'", spec.name),
             Denied::Key(_) => format!("this user may not use one of the keys of '{}'", spec.name),
         })
     }
+
+    /// Checks a command that Redis clients do not have, as the Redis command with its effect.
+    fn check_internal(&self, spec: &Spec, database: u8, words: &[Bytes]) -> Result<(), String> {
+        let none = &Bytes::new();
+        let entries = |word| Entry::take_all(word).map_err(|error| error.to_string());
+        match (spec.name, words) {
+            ("revision", [_, key]) => self.check_in(database, "exists", [key]),
+            ("records" | "loadpart" | "loaddrop", [_, key, ..]) => {
+                self.check_in(database, "restore", [key, none, none])
+            }
+            ("load", [_, _, _, word]) => entries(word)?.into_iter().try_for_each(|entry| {
+                let key = &word.slice_ref(entry.key);
+                match entry.content {
+                    Content::String(_) => self.check_in(entry.database, "set", [key, none]),
+                    Content::Records(..) | Content::Staged(_) => {
+                        self.check_in(entry.database, "restore", [key, none, none])
+                    }
+                }
+            }),
+            ("loadcheck", [_, key, _, _, word]) => {
+                entries(word)?.into_iter().try_for_each(|entry| self.check_in(entry.database, "dump", [key]))
+            }
+            _ => self.check_all_rights(),
+        }
+    }
+
+    /// Checks the use of the server's own keys and commands. They can change the users, so they
+    /// need the command with which a user can give itself any right.
+    fn check_all_rights(&self) -> Result<(), String> {
+        if self.is_administrator { Ok(()) } else { self.check("acl setuser", [&Bytes::new()]) }
+    }
+
+    fn check_name(&self, command: &str) -> Result<(), String> {
+        match self.renames.hides(command) {
+            true => Err(format!("the command '{command}' is disabled or renamed by rename_commands")),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Whether a request names keys of the server and no others, as those of `kvctl unlock` do.
+fn has_only_reserved_keys(spec: &Spec, words: &[Bytes]) -> bool {
+    let mut keys = spec.all_keys_of(&words).map(|(index, _)| &words[index]).peekable();
+    !spec.runs_scripts() && keys.peek().is_some() && keys.all(|key| key.starts_with(RESERVED))
 }
 
 #[cfg(test)]
@@ -236,9 +309,11 @@ mod tests {
 
     #[test]
     fn a_prefix_needs_a_pattern_for_all_of_its_keys() {
-        let reads = |rules, prefix: &str| rights(rules).check_prefix(prefix.as_bytes()).is_ok();
+        let reads = |rules: &str, prefix: &str| {
+            rights(&format!("+scan {rules}")).check_prefix(prefix.as_bytes()).is_ok()
+        };
         assert!(reads("~a:* +get", "a:") && reads("~a:* +get", "a:b") && reads("%R~* +get", ""));
-        assert!(reads("(~a:* +get)", "a:"));
+        assert!(reads("(~a:* +get)", "a:") && !reads("~a:* +get -scan", "a:") && !reads("~* +get|a", "a"));
         assert!(!reads("~a:* +get", "a") && !reads("~a: +get", "a:") && !reads("%W~a:* +get", "a:"));
         assert!(!reads("~a:* +set", "a:") && !reads("~a\\* +get", "a*") && !reads("~a[b* +get", "ab"));
     }
@@ -274,6 +349,36 @@ mod tests {
         assert!(allows("~a:* +restore", ["a:1", "a:2"], Content::Staged(1)));
         assert!(!allows("~a:* +set", ["a:1", "a:2"], Content::Staged(1)));
         assert!(!allows("~* +@all -set -restore", ["a:1", "a:2"], Content::String(b"v")));
+    }
+
+    #[test]
+    fn the_commands_of_nodes_need_the_right_to_change_users() {
+        for line in ["giveback 1 1 x blpop a 0", "presence x 1 1", "shardsum", "databaserules"] {
+            assert!(rights("~* +@all -@dangerous").limit(Program::Single(call(line))).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_disabled_command_is_refused_also_to_an_administrator() {
+        let renames = || "DEL '' SCAN '' GET ''".parse().unwrap();
+        let reserved = |name: &'static str, more: &[&'static str]| Call {
+            database: RESERVED_DATABASE,
+            words: [name.into(), USERS.into()]
+                .into_iter()
+                .chain(more.iter().map(|it| Bytes::from(*it)))
+                .collect(),
+        };
+        for caller in
+            [rights("~* &* +@all").without(renames()), Rights::of_administrator().without(renames())]
+        {
+            let allows = |call| caller.limit(Program::Single(call)).is_ok();
+            assert!(!["del a", "scan 0", "once r 1 del a"].map(call).into_iter().any(allows));
+            assert!(
+                allows(call("unlink a")) && allows(reserved("get", &[])) && !allows(reserved("del", &["a"]))
+            );
+            let delete = Write::Delete { keys: vec!["a".into()] };
+            assert!(caller.check_request(&Request::Write(delete.into())).is_err());
+        }
     }
 
     #[test]

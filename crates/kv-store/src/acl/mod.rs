@@ -16,9 +16,18 @@ mod catalog;
 
 pub mod clerks;
 
+mod databases;
+
+mod denied;
+
 pub mod record;
 
+mod sight;
+
 mod user;
+
+#[cfg(test)]
+mod properties;
 
 #[cfg(test)]
 mod tests;
@@ -32,7 +41,9 @@ use fiber_runtime::sync::Spin;
 use kv_protocol::command::codec::{DecodeError, put_bytes, put_varint, take_byte, take_bytes, take_varint};
 use kv_protocol::password::Password;
 
-pub use user::{DefaultChannels, Denied, User, hash};
+pub use denied::Denied;
+pub use sight::{Sight, Visibility};
+pub use user::{DefaultChannels, User, hash};
 
 /// The user of connections that have not logged in.
 pub const DEFAULT: &[u8] = b"default";
@@ -192,6 +203,11 @@ impl Directory {
     /// Whether this state of the users is at least as new as `other`.
     pub fn is_since(&self, other: &Directory) -> bool {
         self.generation >= other.generation || !other.is_readable()
+    }
+
+    /// Whether a user has a rule for databases, which nodes of 0.6.0 cannot read.
+    fn limits_databases(&self) -> bool {
+        self.entries.iter().any(|entry| entry.user.limits_databases())
     }
 
     /// The user with a name.

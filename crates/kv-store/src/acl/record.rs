@@ -9,6 +9,7 @@ use kv_protocol::password::Password;
 
 use super::{Directory, take_generation};
 use crate::keyspace::{RESERVED_DATABASE, USERS};
+use crate::redis::DATABASE_RULES;
 
 /// How often a change is tried while others change the users, too.
 const TRIES: usize = 1000;
@@ -145,6 +146,9 @@ fn change_parsed<T>(
         let Some(record) = changed.as_ref().map(Directory::record).or(record) else {
             return Ok((Arc::new(users), result));
         };
+        if changed.as_ref().is_some_and(Directory::limits_databases) && !users.limits_databases() {
+            require_database_rules(&run)?;
+        }
         let key = Bytes::from_static(USERS);
         let watched = vec![Watched { database: RESERVED_DATABASE, key, revision }];
         let calls = vec![call("SET", Some(record))];
@@ -157,6 +161,17 @@ fn change_parsed<T>(
         }
     }
     Err(Error::Rejected { message: "others change the users all the time".to_owned() })
+}
+
+/// Fails unless all nodes of all shards can read users with rules for databases. The version of a
+/// shard never falls, so the answer still holds when the users are written.
+fn require_database_rules(run: impl Fn(Program) -> Result<Reply, Error>) -> Result<(), Error> {
+    let question = Call { database: 0, words: vec![Bytes::from_static(DATABASE_RULES.as_bytes())] };
+    if run(Program::Single(question))? == Reply::OK {
+        return Ok(());
+    }
+    // A node of 0.6.0 does not know the command.
+    Err(Error::Rejected { message: "rules for databases need a newer release on all nodes".to_owned() })
 }
 
 fn call(command: &'static str, value: Option<Bytes>) -> Call {

@@ -33,8 +33,11 @@ fn after(line: &str) -> String {
 }
 
 fn may(users: &Directory, line: &str) -> bool {
-    let words: Vec<Bytes> = line.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
-    users.user(b"u").unwrap().check(&&words[..]).is_ok()
+    may_in(users, 0, line)
+}
+
+fn may_in(users: &Directory, database: u8, line: &str) -> bool {
+    users.user(b"u").unwrap().check(database, &&rules(line)[..]).is_ok()
 }
 
 #[test]
@@ -68,16 +71,91 @@ fn rules_are_shown_as_redis_shows_them() {
 }
 
 #[test]
-fn rules_of_redis_8_and_valkey_9_are_taken_unless_they_limit_databases() {
+fn rules_of_redis_8_and_valkey_9_are_taken() {
     assert_eq!(after("alldbs +@all"), "user u off sanitize-payload resetchannels +@all");
     let newer = "+@all -hgetdel -vadd -commandlog|get -cluster|slot-stats -@json";
     assert_eq!(after(newer), format!("user u off sanitize-payload resetchannels {newer}"));
     let users = initial().change(b"u", &rules(&format!("~* {newer}")), NONE, NOW).unwrap();
     assert!(may(&users, "HGETEX h FIELDS 1 f") && !may(&users, "HGETDEL h FIELDS 1 f"));
-    for rule in ["db=0,1", "resetdbs"] {
-        let error = initial().change(b"u", &rules(rule), NONE, NOW).unwrap_err();
-        assert!(error.contains("cannot be limited to databases"), "{error}");
+}
+
+#[test]
+fn rules_for_databases_are_shown_as_valkey_shows_them() {
+    for (line, expected) in [
+        ("DB=3,1,01", "db=1,3 -@all"),
+        ("db=1 db=2,99", "db=2,99 -@all"),
+        ("resetdbs", "resetdbs -@all"),
+        ("db=1 (resetdbs)", "db=1 -@all (resetchannels resetdbs -@all)"),
+        ("(db=1 +get ~*)", "alldbs -@all (~* resetchannels db=1 -@all +get)"),
+        // Without a limit, the user has the form that Redis shows and that 0.6.0 stores.
+        ("db=1 alldbs (alldbs)", "-@all (resetchannels -@all)"),
+        ("db=1 reset", "-@all"),
+    ] {
+        assert_eq!(after(line), format!("user u off sanitize-payload resetchannels {expected}"), "{line}");
     }
+}
+
+#[test]
+fn wrong_rules_get_the_errors_of_redis_and_valkey() {
+    for (line, expected) in [
+        ("db= db=, db=1, db=,1 db=a db=1.0 db +get| +config|", "Syntax error"),
+        ("db=-1 db=2147483648 db=99999999999999999999", "The provided database ID is out of range"),
+        ("+get|a|b +get|| +|get -get| (+select|1|2)", "Unknown command or category name in ACL"),
+        ("+config|get|a +config|get|", "Allowing first-arg of a subcommand is not supported"),
+    ] {
+        for rule in line.split(' ') {
+            let error = initial().change(b"u", &rules(rule), NONE, NOW).unwrap_err();
+            assert_eq!(error, format!("Error in ACL SETUSER modifier '{rule}': {expected}"));
+        }
+    }
+}
+
+#[test]
+fn a_stored_user_with_a_first_argument_that_is_refused_can_be_read_and_changed() {
+    let record = initial().change(b"u", &rules("+get|aab +echo"), NONE, NOW).unwrap().record();
+    let record = replaced(&replaced(&record, "+get|aab", "+get|a|b"), "+echo", "+set|");
+    let users = Directory::read(Some(&record), &Password::default(), None).unwrap();
+    let users = users.change(b"u", &rules("on"), NONE, NOW).unwrap();
+    assert_eq!(shown(&users, "u"), "user u on sanitize-payload resetchannels -@all +get|a|b +set|");
+}
+
+#[test]
+fn a_command_needs_each_database_that_it_uses() {
+    let users = initial().change(b"u", &rules("~* &* +@all db=1,2 (db=3 +get ~a)"), NONE, NOW).unwrap();
+    let anywhere = "PING;SELECT 2;SELECT 99;SELECT x;SWAPDB 1 2;PUBLISH a b;CHANGES $;MULTI;SCRIPT FLUSH";
+    let inside = "GET b;DBSIZE;SCAN 0;FLUSHDB;WATCH a;EVAL x 0;MOVE a 2;COPY a b;COPY a 0 DB 2 REPLACE;\
+                  ONCE r 1 SET a 1;CLUSTER GETKEYSINSLOT 1 1;FUNCTION FLUSH";
+    let nowhere = "SELECT 0;SELECT 3;FLUSHALL;SWAPDB 1 0;SWAPDB 0 1;MOVE a 0;COPY a b REPLACE DB 0;\
+                   COPY a b DB 2 DB 0;ONCE r 1 MOVE a 0;ONCE r 1 FLUSHALL";
+    for (lines, expected) in [(anywhere, [true; 3]), (inside, [false, true, false]), (nowhere, [false; 3])] {
+        for line in lines.split(';') {
+            assert_eq!([0, 1, 3].map(|database| may_in(&users, database, line)), expected, "{line}");
+        }
+    }
+    assert!(may_in(&users, 3, "GET a") && !may_in(&users, 4, "GET a"));
+}
+
+#[test]
+fn rules_for_databases_are_written_only_if_all_nodes_can_read_them() {
+    let is_written = |line: &str, answer: Reply| {
+        let is_written = std::cell::Cell::new(false);
+        let run = |program: Program| {
+            Ok(match (&program, program.calls().len()) {
+                (Program::Single(_), _) => answer.clone(),
+                (_, 2) => Reply::Array(vec![Reply::Array(vec![Reply::Integer(1)]), Reply::Null]),
+                _ => {
+                    is_written.set(true);
+                    Reply::Array(vec![Reply::OK])
+                }
+            })
+        };
+        let others = initial().change(b"u", &rules(line), NONE, NOW).unwrap().record();
+        assert_eq!(record::replace(run, &others, NOW).is_ok(), is_written.get());
+        is_written.get()
+    };
+    let unknown = || Reply::Error("ERR unknown command".into());
+    assert!(is_written("alldbs", unknown()) && is_written("(db=1)", Reply::OK));
+    assert!(!is_written("(db=1)", unknown()) && !is_written("resetdbs", unknown()));
 }
 
 #[test]

@@ -5,10 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kv_protocol::command::glob::Matcher;
+use kv_protocol::command::program::DATABASES;
 use sha2::{Digest, Sha256};
 use subtle::{Choice, ConstantTimeEq as _};
 
-use super::catalog::{self, Named, Rights, UNKNOWN};
+use super::catalog::{self, Named, Rights, SYNTAX, UNKNOWN};
+use super::databases::Databases;
+use super::denied::Denied;
 use crate::redis::spec::{ACCESS, DELETE, INSERT, NO_AUTH, PATTERNS, UPDATE};
 use crate::redis::{self, AsWords};
 
@@ -16,7 +19,6 @@ use crate::redis::{self, AsWords};
 const READ: u8 = 1;
 const WRITE: u8 = 2;
 
-const SYNTAX: &str = "Syntax error";
 const NO_HASH: &str =
     "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters";
 const NO_PASSWORD: &str = "The password you are trying to remove from the user does not exist";
@@ -26,32 +28,7 @@ pub fn hash(password: &[u8]) -> String {
     Sha256::digest(password).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Why a user may not do something.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Denied {
-    /// The command or subcommand with this name.
-    Command(&'static str),
-    /// A key of the command.
-    Key(Bytes),
-    /// A channel of the command.
-    Channel(Bytes),
-}
-
-impl Denied {
-    /// The reason in the words of Redis, without the code of an error.
-    pub fn reason(&self, user: &[u8]) -> String {
-        match self {
-            Denied::Command(name) => {
-                let user = String::from_utf8_lossy(user);
-                format!("User {user} has no permissions to run the '{name}' command")
-            }
-            Denied::Key(_) => "No permissions to access a key".to_owned(),
-            Denied::Channel(_) => "No permissions to access a channel".to_owned(),
-        }
-    }
-}
-
-/// See the module's documentation.
+/// A user with its passwords and its rights.
 #[derive(Clone, Debug)]
 pub struct User {
     /// The number of the change that has made the user. Another user of the same name has another
@@ -59,9 +36,9 @@ pub struct User {
     pub(super) since: u64,
     is_on: bool,
     takes_any_password: bool,
-    /// Shown only; there is nothing to sanitize.
+    /// The flag `sanitize-payload`. It is only shown, because all payloads are checked.
     sanitizes: bool,
-    /// Hashes.
+    /// The hashes of the passwords.
     passwords: Vec<String>,
     /// The password is that of the conf file, which is not part of the replicated state.
     pub(super) follows_conf: bool,
@@ -89,7 +66,7 @@ impl DefaultChannels {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
     Client(DefaultChannels),
-    /// It was checked when it was new. A newer release may know commands that are not here.
+    /// A stored rule. The release that stored it may know other commands than this one.
     Log,
 }
 
@@ -110,11 +87,14 @@ struct Selector {
     has_all_channels: bool,
     /// The rules about commands, in order. The first is `+@all` or `-@all`.
     commands: Vec<String>,
-    /// What they come to.
+    /// The commands that these rules allow.
     allowed: Rights,
     has_all_commands: bool,
     /// Commands that are allowed with a certain first argument.
     first: Vec<(usize, String)>,
+    databases: Databases,
+    /// Whether the rules allow everything. Each request asks that, so `apply` computes it.
+    is_free: bool,
 }
 
 /// Patterns with their rights, each once, in the order of their rules.
@@ -213,8 +193,7 @@ impl User {
             rules.extend(self.passwords.iter().map(|hash| format!("#{hash}")));
         }
         let mut rules: Vec<Bytes> = rules.into_iter().map(Bytes::from).collect();
-        rules.extend(self.rights.rules());
-        rules.extend(self.selectors.iter().map(|selector| Bytes::from(selector.enclosed())));
+        rules.extend(self.rules());
         (self.follows_conf, rules)
     }
 
@@ -317,35 +296,47 @@ impl User {
 
     /// Whether the user may do everything.
     pub fn is_free(&self) -> bool {
-        self.has_all_data() && self.rights.has_all_channels
+        self.rights.is_free
     }
 
-    /// Whether the user may run every command on every key. Its channels may be restricted.
+    /// Whether the user may run every command on every key of every database. Its channels may be
+    /// restricted.
     pub(super) fn has_all_data(&self) -> bool {
-        self.rights.has_all_commands && self.rights.has_all_keys
+        self.rights.has_all_data()
     }
 
-    /// Checks a request whose command exists. Any other one fails without this. It may yield.
+    /// Whether a rule `db=` or `resetdbs` applies to the user or to one of its selectors.
+    pub(super) fn limits_databases(&self) -> bool {
+        self.all_selectors().any(|selector| selector.databases != Databases::All)
+    }
+
+    /// The user's own set of rules, and then its selectors.
+    fn all_selectors(&self) -> impl Iterator<Item = &Selector> {
+        [&self.rights].into_iter().chain(&self.selectors)
+    }
+
+    /// Checks the request of a client that has selected `database`. An unknown command passes, and
+    /// the caller refuses it. It may yield.
     ///
     /// # Errors
     /// What the user may not do.
     #[inline]
-    pub fn check(&self, words: &impl AsWords) -> Result<(), Denied> {
-        if self.is_free() { Ok(()) } else { self.check_rights(words) }
+    pub fn check(&self, database: u8, words: &impl AsWords) -> Result<(), Denied> {
+        if self.is_free() { Ok(()) } else { self.check_rights(database, words) }
     }
 
-    fn check_rights(&self, words: &impl AsWords) -> Result<(), Denied> {
+    fn check_rights(&self, database: u8, words: &impl AsWords) -> Result<(), Denied> {
         // The set that allows most of the request reports why it is denied.
         let mut matcher = Matcher::default();
-        let (mut furthest, mut denied) = match self.rights.check(words, &mut matcher) {
+        let (mut furthest, mut denied) = match self.rights.check(database, words, &mut matcher) {
             Ok(()) => return Ok(()),
             Err(denied) => denied,
         };
         for selector in &self.selectors {
-            match selector.check(words, &mut matcher) {
+            match selector.check(database, words, &mut matcher) {
                 Ok(()) => return Ok(()),
-                Err((index, reason)) if index > furthest => {
-                    furthest = index;
+                Err((progress, reason)) if progress > furthest => {
+                    furthest = progress;
                     denied = reason;
                 }
                 Err(_) => {}
@@ -354,46 +345,50 @@ impl User {
         Err(denied)
     }
 
-    /// Whether the user may read all data at once: all keys, and the users.
-    pub fn may_back_up(&self) -> bool {
-        self.reads_all_with(b"") && self.check(&&[&b"acl"[..], b"list"][..]).is_ok()
+    /// Whether a client of the user can get into a database. Each connection begins in database 0.
+    pub(super) fn may_select(&self, database: u8) -> bool {
+        database == 0
+            || self.is_free()
+            || self.check_rights(0, &&["select", &database.to_string()][..]).is_ok()
     }
 
-    /// Whether a pattern of the user lets it read a key, with whichever command.
-    pub fn may_read(&self, key: &[u8]) -> bool {
+    /// Whether one set of rules has the database, a pattern for reading the key, and a command that
+    /// reads keys. It may yield.
+    pub(super) fn reads(&self, database: u8, key: &[u8]) -> bool {
         let mut matcher = Matcher::default();
-        self.read_patterns().any(|pattern| matcher.matches(pattern, key))
+        self.has_all_data() || self.read_patterns(database).any(|pattern| matcher.matches(pattern, key))
     }
 
-    /// Whether the user has each pattern with which it could read keys at an `earlier` time.
+    /// Whether the user has each database and pattern with which it could read keys at an `earlier`
+    /// time.
     pub fn still_reads(&self, earlier: &User) -> bool {
-        let own: BTreeSet<&[u8]> = self.read_patterns().collect();
-        own.contains(&b"*"[..]) || earlier.read_patterns().all(|pattern| own.contains(pattern))
-    }
-
-    fn read_patterns(&self) -> impl Iterator<Item = &[u8]> {
-        [&self.rights].into_iter().chain(&self.selectors).flat_map(|selector| {
-            let listed = selector.keys.iter().filter(|(used, _)| used & READ != 0);
-            listed.map(|(_, pattern)| &pattern[..]).chain(selector.has_all_keys.then_some(&b"*"[..]))
-        })
-    }
-
-    /// Whether the user may `GET` every key that begins with `prefix`.
-    pub(super) fn reads_all_with(&self, prefix: &[u8]) -> bool {
-        let get = [Bytes::from_static(b"get"), Bytes::copy_from_slice(prefix)];
-        // A last star takes any continuation, unless it is escaped or inside brackets.
-        let covers = |(used, pattern): &(u8, Bytes), matcher: &mut Matcher| {
-            let is_plain = !pattern.iter().any(|byte| matches!(byte, b'[' | b'\\'));
-            used & READ != 0 && is_plain && pattern.ends_with(b"*") && matcher.matches(pattern, prefix)
+        let keeps = |database| {
+            let own = self.may_select(database).then(|| self.read_patterns(database));
+            let own = BTreeSet::from_iter(own.into_iter().flatten());
+            own.contains(&b"*"[..]) || earlier.read_patterns(database).all(|pattern| own.contains(pattern))
         };
-        let mut matcher = Matcher::default();
-        [&self.rights].into_iter().chain(&self.selectors).any(|selector| {
-            selector.check(&&get[..], &mut matcher).is_ok()
-                && (selector.has_all_keys || selector.keys.iter().any(|rule| covers(rule, &mut matcher)))
-        })
+        std::ptr::eq(self, earlier) || (0..DATABASES).filter(|it| earlier.may_select(*it)).all(keeps)
     }
 
-    /// `on` and its like, as `ACL GETUSER` shows them.
+    fn read_patterns(&self, database: u8) -> impl Iterator<Item = &[u8]> {
+        self.all_selectors().flat_map(move |selector| selector.read_patterns(database))
+    }
+
+    /// Whether one set of rules allows `command` for every key that begins with `prefix`.
+    pub(super) fn reads_all(&self, database: u8, prefix: &[u8], command: &str) -> bool {
+        // A last star takes any continuation, unless it is escaped or inside brackets.
+        let covers = |pattern: &[u8], matcher: &mut Matcher| {
+            let is_plain = !pattern.iter().any(|byte| matches!(byte, b'[' | b'\\'));
+            is_plain && pattern.ends_with(b"*") && matcher.matches(pattern, prefix)
+        };
+        let Some(spec) = redis::find(&&[command][..]) else { return false };
+        let mut matcher = Matcher::default();
+        // A rule such as `+get|name` allows the command for one key only, and does not count.
+        let mut allowing = self.all_selectors().filter(|selector| selector.allowed.has(spec.id));
+        allowing.any(|selector| selector.read_patterns(database).any(|pattern| covers(pattern, &mut matcher)))
+    }
+
+    /// The flags, such as `on` and `nopass`, as `ACL GETUSER` shows them.
     pub fn flags(&self) -> Vec<&'static str> {
         let mut flags = vec![if self.is_on { "on" } else { "off" }];
         if self.takes_any_password {
@@ -408,10 +403,11 @@ impl User {
         &self.passwords
     }
 
-    /// Commands, keys and channels as `ACL GETUSER` shows them: those of the user, then those of
-    /// its selectors.
-    pub fn rights(&self) -> impl Iterator<Item = [Vec<u8>; 3]> {
-        [&self.rights].into_iter().chain(&self.selectors).map(Selector::parts)
+    /// The fields of `ACL GETUSER` for the user's own rights, and then for each selector. As in
+    /// Redis, there is no field `databases` unless a rule limits them.
+    pub fn rights(&self) -> impl Iterator<Item = Vec<(&'static str, Vec<u8>)>> {
+        let has_databases = self.limits_databases();
+        self.all_selectors().map(move |selector| selector.fields(has_databases))
     }
 
     /// The line of `ACL LIST`.
@@ -419,9 +415,18 @@ impl User {
         let mut words = vec![b"user".to_vec(), name.to_vec()];
         words.extend(self.flags().into_iter().map(|flag| flag.as_bytes().to_vec()));
         words.extend(self.passwords.iter().map(|hash| format!("#{hash}").into_bytes()));
-        words.push(self.rights.rules().join(&b" "[..]));
-        words.extend(self.selectors.iter().map(Selector::enclosed));
+        words.extend(self.rules().into_iter().map(Vec::from));
         words.join(&b" "[..])
+    }
+
+    /// The rules for the user's rights, with each selector in parentheses as one rule.
+    fn rules(&self) -> Vec<Bytes> {
+        let has_databases = self.limits_databases();
+        let enclosed = |selector: &Selector| {
+            let rules = selector.rules(has_databases).join(&b' ');
+            Bytes::from([&b"("[..], &rules, b")"].concat())
+        };
+        self.rights.rules(has_databases).into_iter().chain(self.selectors.iter().map(enclosed)).collect()
     }
 }
 
@@ -436,6 +441,8 @@ impl Selector {
             allowed: Rights::default(),
             has_all_commands: false,
             first: Vec::new(),
+            databases: Databases::All,
+            is_free: false,
         }
     }
 
@@ -452,13 +459,9 @@ impl Selector {
             }
             b"allcommands" | b"+@all" => self.allow_all(true),
             b"nocommands" | b"-@all" => self.allow_all(false),
-            // Valkey 9.1 has one of these three for each user.
-            b"alldbs" => {}
-            b"resetdbs" | [b'd', b'b', b'=', ..] => {
-                return Err(
-                    "Users cannot be limited to databases here. Without this rule, the user may select any of them",
-                );
-            }
+            b"alldbs" => self.databases = Databases::All,
+            b"resetdbs" => self.databases = Databases::Only(BTreeSet::new()),
+            [b'd', b'b', b'=', list @ ..] => self.databases = Databases::parse(list)?,
             [b'~' | b'%', ..] => {
                 if self.has_all_keys {
                     return Err(
@@ -490,7 +493,20 @@ impl Selector {
             }
             _ => return Err(SYNTAX),
         }
+        self.is_free = self.has_all_data() && self.has_all_channels;
         Ok(())
+    }
+
+    fn has_all_data(&self) -> bool {
+        self.has_all_commands && self.has_all_keys && self.databases == Databases::All
+    }
+
+    /// The patterns of the keys of a database that some command of this set can read.
+    fn read_patterns(&self, database: u8) -> impl Iterator<Item = &[u8]> {
+        let reads = || self.allowed.reads() || self.first.iter().any(|(row, _)| catalog::reads(*row));
+        let listed = self.keys.iter().filter(|(used, _)| used & READ != 0).map(|(_, pattern)| &pattern[..]);
+        let all = listed.chain(self.has_all_keys.then_some(&b"*"[..]));
+        (self.databases.has(database) && reads()).then_some(all).into_iter().flatten()
     }
 
     fn allow_all(&mut self, is_allowed: bool) {
@@ -502,6 +518,9 @@ impl Selector {
 
     /// Applies a rule about a command or a category, whose name is in lower case.
     fn allow(&mut self, name: &str, is_allowed: bool, origin: Origin) -> Result<(), &'static str> {
+        if origin != Origin::Log {
+            catalog::check_new(name, is_allowed)?;
+        }
         match catalog::find(name) {
             Ok(Named::Rows(rows)) => {
                 self.first.retain(|(row, _)| !rows.contains(row));
@@ -523,9 +542,16 @@ impl Selector {
         Ok(())
     }
 
-    /// Checks a request. An error has the index of the word that is not allowed. It may yield.
-    fn check(&self, words: &impl AsWords, matcher: &mut Matcher) -> Result<(), (usize, Denied)> {
+    /// Checks a request. An error says how far the check has come: 0 for a database, and otherwise
+    /// the number of words up to the one that is not allowed. It may yield.
+    fn check(
+        &self,
+        database: u8,
+        words: &impl AsWords,
+        matcher: &mut Matcher,
+    ) -> Result<(), (usize, Denied)> {
         let Some(spec) = redis::find(words) else { return Ok(()) };
+        self.databases.check(spec, database, words).map_err(|denied| (0, denied))?;
         let is_named = |(row, argument): &(usize, String)| {
             *row == spec.id && words.count() > 1 && words.word(1).eq_ignore_ascii_case(argument.as_bytes())
         };
@@ -534,14 +560,15 @@ impl Selector {
             || self.allowed.has(spec.id)
             || self.first.iter().any(is_named))
         {
-            return Err((0, Denied::Command(spec.name)));
+            return Err((1, Denied::Command(spec.name)));
         }
-        // The command behind ONCE has keys of its own, which are checked with it. Another ONCE
-        // there is refused later.
+        // The command that ONCE executes needs its own rights. If that is ONCE again, the request
+        // is refused later.
         if let Some(inner) = spec.inner(words)
             && redis::find(&inner).is_none_or(|other| other.id != spec.id)
         {
-            self.check(&inner, matcher).map_err(|(index, denied)| (index + inner.1, denied))?;
+            self.check(database, &inner, matcher)
+                .map_err(|(progress, denied)| (progress + inner.1, denied))?;
         }
         for (index, is_pattern) in spec.channels_of(words).filter(|_| !self.has_all_channels) {
             let name = words.word(index);
@@ -552,14 +579,14 @@ impl Selector {
                 .iter()
                 .any(|(_, own)| if is_pattern { own == name } else { matcher.matches(own, name) })
             {
-                return Err((index, Denied::Channel(Bytes::copy_from_slice(name))));
+                return Err((index + 1, Denied::Channel(Bytes::copy_from_slice(name))));
             }
         }
         if self.has_all_keys {
             return Ok(());
         }
         if let Some(index) = spec.has(PATTERNS).then(|| redis::first_pattern(words)).flatten() {
-            return Err((index, Denied::Key(Bytes::copy_from_slice(words.word(index)))));
+            return Err((index + 1, Denied::Key(Bytes::copy_from_slice(words.word(index)))));
         }
         for (index, uses) in spec.keys_of(words) {
             let right = |needs: u8, right: u8| if uses & needs != 0 { right } else { 0 };
@@ -568,27 +595,22 @@ impl Selector {
             matcher.count(self.keys.list.len());
             if !self.keys.iter().any(|(own, pattern)| own & needed == needed && matcher.matches(pattern, key))
             {
-                return Err((index, Denied::Key(Bytes::copy_from_slice(key))));
+                return Err((index + 1, Denied::Key(Bytes::copy_from_slice(key))));
             }
         }
         Ok(())
     }
 
-    /// The rules that make it, in the order and form of `ACL LIST`.
-    fn rules(&self) -> Vec<Bytes> {
+    /// The rules that make this set, in the order and form of `ACL LIST`.
+    fn rules(&self, has_databases: bool) -> Vec<Bytes> {
         let mut rules = self.key_rules();
         if !self.has_all_channels {
             rules.push(Bytes::from_static(b"resetchannels"));
         }
         rules.extend(self.channel_rules());
+        rules.extend(has_databases.then(|| self.databases.rule().into()));
         rules.extend(self.commands.iter().map(|rule| Bytes::copy_from_slice(rule.as_bytes())));
         rules
-    }
-
-    /// Returns the selector's rules in parentheses, as one rule of a user.
-    fn enclosed(&self) -> Vec<u8> {
-        let rules = self.rules().join(&b" "[..]);
-        [&b"("[..], &rules[..], &b")"[..]].concat()
     }
 
     fn key_rules(&self) -> Vec<Bytes> {
@@ -613,8 +635,18 @@ impl Selector {
         self.channels.iter().map(|(_, pattern)| Bytes::from([&b"&"[..], &pattern[..]].concat())).collect()
     }
 
-    fn parts(&self) -> [Vec<u8>; 3] {
-        [self.commands.join(" ").into_bytes(), self.key_rules().join(&b' '), self.channel_rules().join(&b' ')]
+    fn fields(&self, has_databases: bool) -> Vec<(&'static str, Vec<u8>)> {
+        let mut fields = vec![
+            ("commands", self.commands.join(" ").into_bytes()),
+            ("keys", self.key_rules().join(&b' ')),
+            ("channels", self.channel_rules().join(&b' ')),
+        ];
+        if has_databases {
+            // Valkey shows `resetdbs` as an empty field.
+            let rule = Some(self.databases.rule()).filter(|rule| rule != "resetdbs");
+            fields.push(("databases", rule.unwrap_or_default().into_bytes()));
+        }
+        fields
     }
 }
 

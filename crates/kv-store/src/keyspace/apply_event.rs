@@ -19,8 +19,9 @@ pub enum ApplyEvent {
         has_fields: bool,
         is_gone: bool,
     },
-    /// A key has changed, in any database. Only while a client caches keys.
+    /// A key has changed. Only while a client caches keys.
     Changed {
+        database: u8,
         key: Bytes,
         /// The connection of this node that has changed it and has `NOLOOP`. Otherwise a number
         /// that no connection has.

@@ -287,7 +287,10 @@ fn encode(event: &ApplyEvent, author: impl Fn(u64) -> u64) -> Bytes {
         ApplyEvent::Expired { database, key, has_fields, is_gone } => {
             (3, u64::from(*database) << 2 | u64::from(*has_fields) << 1 | u64::from(*is_gone), [key, &[]])
         }
-        ApplyEvent::Changed { key, author: own } => (4, author(*own), [key, &[]]),
+        // The second part is empty for database 0.
+        ApplyEvent::Changed { database, key, author: own } => {
+            (4, author(*own), [key, if *database == 0 { &[] } else { std::slice::from_ref(database) }])
+        }
         ApplyEvent::Flushed => (5, 0, [&[], &[]]),
         ApplyEvent::Gap => (6, 0, [&[], &[]]),
     };
@@ -324,7 +327,11 @@ fn take(reader: &mut Reader, connection: impl Fn(u64) -> u64) -> Result<Option<A
             has_fields: number & 2 != 0,
             is_gone: number & 1 != 0,
         },
-        4 => ApplyEvent::Changed { key, author: connection(number) },
+        4 => ApplyEvent::Changed {
+            database: payload.first().copied().unwrap_or(0),
+            key,
+            author: connection(number),
+        },
         5 => ApplyEvent::Flushed,
         6 => ApplyEvent::Gap,
         _ => return Ok(None),

@@ -207,14 +207,15 @@ impl KvMachine {
             self.has_changed_users |= key == USERS;
             self.note_reserved(key);
         } else if self.store.apply_events.wants_changes() {
-            self.report_to_clients(index, key);
+            self.report_to_clients(index, database, key);
         }
     }
 
     #[cold]
-    fn report_to_clients(&mut self, index: u64, key: &[u8]) {
+    fn report_to_clients(&mut self, index: u64, database: u8, key: &[u8]) {
         if !self.shard.is_foreign(key) {
-            let event = ApplyEvent::Changed { key: Bytes::copy_from_slice(key), author: self.author };
+            let event =
+                ApplyEvent::Changed { database, key: Bytes::copy_from_slice(key), author: self.author };
             self.apply_events.push((index, event));
         }
     }

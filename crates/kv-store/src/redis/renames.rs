@@ -46,6 +46,16 @@ impl Renames {
         }
     }
 
+    /// Whether a client that knows no new name lacks a command, given by its usual name.
+    pub fn hides(&self, command: &str) -> bool {
+        self.0.iter().any(|(old, new)| *old == command && !new.eq_ignore_ascii_case(old))
+    }
+
+    /// Returns only the entries that disable a command.
+    pub fn disabled(&self) -> Renames {
+        Renames(self.0.iter().filter(|(_, new)| new.is_empty()).cloned().collect())
+    }
+
     /// Returns the command that has this name now.
     pub fn command(&self, name: &str) -> Option<&'static str> {
         let mut rows = signatures().iter().filter(|row| row.id == row.command_id && !row.has(INTERNAL));

@@ -298,7 +298,7 @@ impl Commands for Calls<'_, '_> {
         let words = &*self.with_usual_name(words)?;
         find(&words)
             .filter(|spec| !spec.has(INTERNAL) && !spec.lacks_subcommand(&words))
-            .map(|_| self.permit.as_ref().is_none_or(|permit| permit(words).is_ok()))
+            .map(|_| self.permit.as_ref().is_none_or(|permit| permit(self.database, words).is_ok()))
     }
 
     fn stopped(&self) -> Option<Stop> {
@@ -337,7 +337,7 @@ impl Calls<'_, '_> {
             return Err(NOT_ALLOWED.into());
         }
         spec.check_reserved(self.database, &words)?;
-        self.permit.as_ref().map_or(Ok(()), |permit| permit(words))?;
+        self.permit.as_ref().map_or(Ok(()), |permit| permit(self.database, words))?;
         if self.only_reads && spec.writes() {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }

@@ -82,14 +82,14 @@ pub(super) fn rows() -> Vec<Spec> {
 
         local("changes cursor [COUNT count] [BLOCK milliseconds] [MATCH pattern]", Local::Changes).flags(NOSCRIPT).since(CHANGES_SINCE)
             .categories("keyspace read blocking")
-            .doc("Returns the next cursor, and the changes of keys after `cursor` in all databases and shards. `$` is the cursor of now."),
+            .doc("Returns the next cursor, and the changes of keys after `cursor` in all databases that the user may list, and all shards. `$` is the cursor of now."),
 
         container("hotkeys").since(CHANGES_SINCE).doc("Finds the keys with the most requests or bytes.")
             .differs("Covers the Redis clients of all nodes that answer. The CPU time of a key is estimated from its share of the requests."),
         hot_keys("hotkeys|start [METRICS count metric...] [COUNT count] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot...]", HotKeys::Start)
             .doc("Begins to count. METRICS is required, with CPU, NET or both."),
         hot_keys("hotkeys|stop", HotKeys::Stop).doc("Ends the counting, and keeps the result."),
-        hot_keys("hotkeys|get", HotKeys::Get).doc("Returns the hottest keys that the user may read."),
+        hot_keys("hotkeys|get", HotKeys::Get).doc("Returns the hottest keys that the user may list and read."),
         hot_keys("hotkeys|reset", HotKeys::Reset).doc("Frees the result."),
 
         container("latency").doc("Shows how long the commands of this node's clients take.")

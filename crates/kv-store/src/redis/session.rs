@@ -20,8 +20,8 @@ use super::monitor::Monitors;
 use super::renames::Renames;
 use super::{CrossSlotEffect, Reach, Result, Spec, WriteBatch};
 
-/// Checks whether a user may execute a command. The error is the one that a script gets.
-pub(crate) type Permit = Box<dyn Fn(&[&[u8]]) -> std::result::Result<(), String>>;
+/// Checks whether a user may execute a command in a database. The error is the one that a script gets.
+pub(crate) type Permit = Box<dyn Fn(u8, &[&[u8]]) -> std::result::Result<(), String>>;
 
 /// Returns the [`Permit`] of a user, by the users that a write batch has.
 pub type FindPermit = Box<dyn Fn(&WriteBatch<'_>) -> Permit>;

@@ -377,6 +377,7 @@ impl Node {
             journal: Arc::clone(&journal),
             reporter: Arc::clone(&reporter),
             changes: Arc::clone(&changes),
+            lifecycle: Arc::clone(&lifecycle),
             tick_clock: Arc::new(TickClock::start()),
         };
         let shards_service = ShardsService {

@@ -100,6 +100,7 @@ pub(super) fn start_on(
         Agent::open(Arc::clone(&node.host), has_data).map_err(|error| start_failure(&config, id, error))?;
 
     let clients = ClientsService {
+        renames: node.config.settings.rename_commands.clone(),
         listener: resp.as_ref().map(|(handle, _)| handle.clone()),
         auth: Arc::clone(&node.auth),
     };

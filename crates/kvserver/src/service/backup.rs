@@ -22,6 +22,11 @@ impl proto::KvBackup for KvService {
         _request: DumpRequest,
         parts: TypedOutgoing<DumpPart>,
     ) -> Result<(), Status> {
+        // The gate has checked the rules of a user, but not the renamed commands.
+        if !self.config.settings.rename_commands.is_empty() {
+            let user = gate::rights(&self.auth, cx)?.and_then(|user| self.with_renames(cx, Some(user)));
+            user.iter().try_for_each(|user| user.check_backup()).map_err(gate::denied)?;
+        }
         let deadline = time::now() + DEFAULT_DEADLINE;
         let extent = if tag(cx, PARTIAL) == Some(true) { Extent::Partial } else { Extent::Whole };
         let dump = match tag(cx, SHARD) {

@@ -8,22 +8,25 @@ use kv_listeners::resp::ServerHandle;
 use kv_node::auth::users::Auth;
 use kv_protocol::wire::hot_keys::TOP;
 use kv_protocol::wire::proto::{ClientsRequest, ClientsResponse, KvClients};
+use kv_store::redis::renames::Renames;
 
 use super::gate;
+use super::renames::rights_of_client;
 
 pub(crate) struct ClientsService {
     /// A node without a Redis listener has no handle, and no clients.
     pub(crate) listener: Option<ServerHandle>,
     pub(crate) auth: Arc<Auth>,
+    pub(crate) renames: Renames,
 }
 
 impl KvClients for ClientsService {
     fn ask(&self, cx: &CallContext, request: ClientsRequest) -> Result<ClientsResponse, Status> {
         let rights = gate::rights(&self.auth, cx)?;
         if request.words == [TOP] {
-            rights.iter().try_for_each(|rights| rights.check_hot_keys()).map_err(gate::denied)?;
-            let mut keys = self.listener.as_ref().map(ServerHandle::hot_keys).unwrap_or_default();
-            keys.retain(|(key, _)| rights.as_ref().is_none_or(|rights| rights.may_read(key)));
+            let rights = rights_of_client(cx, rights, &self.renames);
+            rights.check_hot_keys().map_err(gate::denied)?;
+            let keys = self.listener.as_ref().map(|it| it.hot_keys(&rights.sight())).unwrap_or_default();
             return Ok(ClientsResponse {
                 count: keys.len() as u64,
                 lines: serde_json::json!(keys).to_string(),

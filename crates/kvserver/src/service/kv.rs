@@ -7,6 +7,7 @@ use fiber_runtime::time;
 use kv_admin::dashboard::journal::Journal;
 use kv_admin::members::MemberChanges;
 use kv_config::Config;
+use kv_listeners::resp::lifecycle::Lifecycle;
 use kv_node::auth::users::Auth;
 use kv_node::forward::barrier::ReadBarrier;
 use kv_node::forward::batch::Routed;
@@ -52,6 +53,7 @@ pub(crate) struct KvService {
     pub(crate) journal: Arc<Journal>,
     pub(crate) reporter: Arc<StatusReporter>,
     pub(crate) changes: Arc<MemberChanges>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) tick_clock: Arc<TickClock>,
 }
 

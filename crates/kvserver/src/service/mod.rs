@@ -5,6 +5,7 @@ mod health;
 mod kv;
 mod members;
 mod programs;
+mod renames;
 mod server;
 mod watch;
 

@@ -41,7 +41,7 @@ impl proto::KvProgram for KvService {
     ) -> Result<(), Status> {
         let account = self.group.store.budget.client();
         let _request = account.charge(Part::Requests).of(request.batch.len());
-        let rights = gate::rights(&self.auth, cx)?;
+        let rights = self.rights(cx)?;
         // The check of rights needs `Call`s, and both forms together would take more memory.
         let decoder = if rights.is_some() { decode_programs } else { receive_programs };
         let decode = || decoder(request.batch.clone());

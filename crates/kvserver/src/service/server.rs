@@ -48,7 +48,7 @@ impl KvService {
     /// Decodes the batch of a call. If its caller may not make one of the requests, refuses all.
     fn permitted(&self, cx: &CallContext, request: &ExecuteRequest) -> Result<Vec<Request>, Status> {
         let batch = decoded(request)?;
-        if let Some(rights) = gate::rights(&self.auth, cx)? {
+        if let Some(rights) = self.rights(cx)? {
             batch.iter().try_for_each(|request| rights.check_request(request)).map_err(gate::denied)?;
         }
         for request in &batch {

@@ -104,7 +104,7 @@ impl proto::KvWatch for KvService {
         let scope = Scope { key: request.key.clone(), is_prefix: request.is_prefix };
         let check =
             |rights: Option<Rights>| rights.map_or(Ok(()), |it| it.check_watch(&scope).map_err(gate::denied));
-        check(gate::rights(&self.auth, cx)?)?;
+        check(self.rights(cx)?)?;
         let (mut cursor, shard_bits) = self.first_cursor(cx, &request)?;
         let part = |changes, cursor: WatchCursor| WatchPart {
             changes,
@@ -172,8 +172,9 @@ impl proto::KvWatch for KvService {
                 None => self.reporter.readiness().map_err(unavailable)?,
             }
             // The user may have lost its right. This node may be behind, so the leader decides.
-            if gate::known_rights(&self.auth, cx).and_then(check).is_err() {
-                check(gate::rights(&self.auth, cx)?)?;
+            if gate::known_rights(&self.auth, cx).and_then(|user| check(self.with_renames(cx, user))).is_err()
+            {
+                check(self.rights(cx)?)?;
             }
             found.iter_mut().for_each(|change| change.revision |= shard_bits);
             let changes: Vec<KeyChange> = found.into_iter().map(KeyChange::from).collect();

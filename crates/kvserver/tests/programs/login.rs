@@ -170,3 +170,29 @@ fn changes_of_users_and_settings_and_flushes_are_logged_with_user_and_address() 
     }
     assert!(!log.seen.contains("sesame"), "{}", log.seen);
 }
+
+#[test]
+fn the_peer_port_has_only_the_databases_and_commands_of_the_redis_port() {
+    let settings = format!("cluster_secret={SECRET}\nrename_commands='DEL \"\" APPEND hidden'\n");
+    let (fixture, ports) = Fixture::with_listeners(&settings);
+    let _node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
+    fixture.wait_until_served();
+    let run = |line: &str| kvctl_at(ports.rpc, line).current_dir(fixture.folder.path()).output().unwrap();
+    for (user, rules) in [("one", "-select +select|1"), ("valkey", "db=1"), ("blind", "-scan -keys")] {
+        assert_eq!(redis(ports.resp, &format!("ACL SETUSER {user} on >pw ~* +@all {rules}")), "+OK");
+    }
+    for user in ["one", "valkey"] {
+        for line in ["put k v", "get k", "scan"] {
+            let output = run(&format!("--user {user} -n 1 {line}"));
+            assert!(output.status.success(), "{user} {line}: {}", text(&output));
+            assert_fails(&run(&format!("--user {user} -n 5 {line}")), 1, "permission denied");
+        }
+        assert_fails(&run(&format!("--user {user} backup b")), 1, "permission denied");
+    }
+    for line in ["valkey get k", "valkey watch k", "blind scan", "blind watch --prefix k", "blind backup b"] {
+        assert_fails(&run(&format!("--user {line}")), 1, "permission denied");
+    }
+    assert_fails(&run("--user blind append k v"), 1, "disabled or renamed");
+    assert_fails(&fixture.kvctl(&["del", "k"]), 1, "disabled or renamed");
+    assert!(fixture.kvctl(&["append", "k", "v"]).status.success(), "an administrator knows the new name");
+}

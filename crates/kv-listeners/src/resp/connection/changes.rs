@@ -36,7 +36,7 @@ impl ClientConnection<'_> {
         let start = time::now();
         let user = self.session.login.rights();
         let mut result =
-            Reading::begin(self.server, words).and_then(|mut it| it.read(&user, false).map(|()| it));
+            Reading::begin(self.server, words, &user).and_then(|mut it| it.read(&user, false).map(|()| it));
         // As in Redis, the time that the client is blocked does not count.
         let took = time::now().saturating_duration_since(start);
         if let Ok(reading) = &mut result

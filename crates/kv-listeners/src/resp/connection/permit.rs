@@ -64,7 +64,9 @@ impl ClientConnection<'_> {
     #[cold]
     pub(super) fn permit_again(&self, program: &Program) -> Result<Program, String> {
         let login = &self.session.login;
-        let Err(denied) = program.calls().iter().try_for_each(|call| login.check(&&call.words[..])) else {
+        let Err(denied) =
+            program.calls().iter().try_for_each(|call| login.check(call.database, &&call.words[..]))
+        else {
             return Ok(login.limit(program.clone()));
         };
         local::note_refusal(self.server, self.connection, "toplevel", login, &denied);
@@ -117,7 +119,7 @@ impl ClientConnection<'_> {
         }
         self.check_busy(spec)?;
         spec.check_reserved(self.session.database, &words)?;
-        self.session.login.check(&words).map_err(|denied| {
+        self.session.check_rights(words).map_err(|denied| {
             let context = if self.session.is_in_transaction() { "multi" } else { "toplevel" };
             local::note_refusal(self.server, self.connection, context, &self.session.login, &denied);
             format!("NOPERM {}", denied.reason(&self.session.login.name))

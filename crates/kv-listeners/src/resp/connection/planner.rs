@@ -113,7 +113,7 @@ impl ClientConnection<'_> {
             let is_next = spec.fits(words.len())
                 && row.name.matches(words.get(0))
                 && spec.check_reserved(self.session.database, &words).is_ok()
-                && self.session.login.check(&words).is_ok();
+                && self.session.login.check(self.session.database, &words).is_ok();
             if !is_next {
                 break;
             }

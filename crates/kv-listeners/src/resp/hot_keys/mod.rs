@@ -18,9 +18,11 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_process::metrics::process;
+use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::{Program, Reply, random};
 use kv_protocol::slots::{Slots, slot};
 use kv_protocol::wire::hot_keys::{KeyTotals, heaviest};
+use kv_store::acl::Sight;
 use kv_store::redis::{self, AsWords};
 use rustc_hash::FxBuildHasher;
 use serde::{Deserialize, Serialize};
@@ -71,8 +73,34 @@ pub(super) struct Report {
     /// A command counts once for each of its keys.
     pub(super) requests: Shares,
     pub(super) bytes: Shares,
-    pub(super) by_requests: KeyTotals,
-    pub(super) by_bytes: KeyTotals,
+    /// A name has one total for each database.
+    by_requests: KeyTotals,
+    by_bytes: KeyTotals,
+    /// For each [`Metric`], the databases of these keys. A node of 0.6.0 reports none.
+    #[serde(default)]
+    databases: [Vec<u8>; 2],
+}
+
+/// What makes a key hot.
+#[derive(Clone, Copy)]
+pub(super) enum Metric {
+    Requests,
+    Bytes,
+}
+
+impl Report {
+    /// Adds the keys that `sight` shows to `totals`. A key of an unknown database must be visible in
+    /// all of them.
+    pub(super) fn add_visible(&self, metric: Metric, sight: &Sight<'_>, totals: &mut BTreeMap<Vec<u8>, u64>) {
+        let keys = [&self.by_requests, &self.by_bytes][metric as usize];
+        for (index, (key, total)) in keys.iter().enumerate() {
+            let known = self.databases[metric as usize].get(index);
+            let mut databases = known.map_or(0..=DATABASES - 1, |database| *database..=*database);
+            if databases.all(|database| sight.shows(database, key)) {
+                *totals.entry(key.clone()).or_default() += total;
+            }
+        }
+    }
 }
 
 struct Counts {
@@ -126,7 +154,7 @@ impl Tracker {
     }
 
     #[inline]
-    fn count(&self, stripe: usize, words: &impl AsWords, reply_bytes: usize) {
+    fn count(&self, stripe: usize, database: u8, words: &impl AsWords, reply_bytes: usize) {
         let Some(spec) = redis::find(words) else { return };
         let Plan { has_cpu, has_net, sample, ref slots, .. } = self.plan;
         let lengths: usize = (0..words.count()).map(|index| words.word(index).len() + WORD_OVERHEAD).sum();
@@ -144,12 +172,12 @@ impl Tracker {
                 return;
             }
             keys().for_each(|key| {
-                let hash = FxBuildHasher.hash_one(key).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
+                let hash = FxBuildHasher.hash_one((database, key)).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
                 if has_cpu {
-                    counts.by_requests.add(hash, key, 1);
+                    counts.by_requests.add(hash, database, key, 1);
                 }
                 if has_net {
-                    counts.by_bytes.add(hash, key, bytes.div_ceil(count));
+                    counts.by_bytes.add(hash, database, key, bytes.div_ceil(count));
                 }
             });
         });
@@ -173,14 +201,18 @@ impl Tracker {
                     report.requests[share] += counts.requests[share];
                     report.bytes[share] += counts.bytes[share];
                 }
-                let owned = |(key, total): (&[u8], u64)| (key.to_vec(), total);
+                // The database comes before the name.
+                let owned = |(database, key, total): (u8, &[u8], u64)| ([&[database], key].concat(), total);
                 [&counts.by_requests, &counts.by_bytes].map(|sketch| Vec::from_iter(sketch.keys().map(owned)))
             });
             for (totals, keys) in totals.iter_mut().zip(keys) {
                 keys.into_iter().for_each(|(key, total)| *totals.entry(key).or_default() += total);
             }
         }
-        [report.by_requests, report.by_bytes] = totals.map(|totals| heaviest(totals, REPORTED_KEYS));
+        let mut hottest = totals.map(|totals| heaviest(totals, REPORTED_KEYS));
+        report.databases =
+            hottest.each_mut().map(|keys| keys.iter_mut().map(|(key, _)| key.remove(0)).collect());
+        [report.by_requests, report.by_bytes] = hottest;
         report
     }
 }
@@ -227,11 +259,14 @@ impl HotKeys {
             for (program, answer) in programs.iter().zip(answers) {
                 let reply_bytes = answer.as_ref().map_or(0, Reply::bytes);
                 match program.received() {
-                    Some(all) => all.iter().for_each(|it| tracker.count(stripe, it, reply_bytes / all.len())),
+                    Some(all) => all
+                        .iter()
+                        .for_each(|it| tracker.count(stripe, it.database(), it, reply_bytes / all.len())),
                     None => {
                         let all = program.calls();
-                        all.iter()
-                            .for_each(|it| tracker.count(stripe, &&it.words[..], reply_bytes / all.len()));
+                        all.iter().for_each(|it| {
+                            tracker.count(stripe, it.database, &&it.words[..], reply_bytes / all.len())
+                        });
                     }
                 }
             }
@@ -267,7 +302,7 @@ impl HotKeys {
     }
 
     /// Returns the requests for the hottest keys since `kvctl top` began to ask.
-    pub(super) fn for_top(&self) -> KeyTotals {
+    pub(super) fn for_top(&self, sight: &Sight<'_>) -> KeyTotals {
         let known = self.trackers.lock(|trackers| trackers.of_top.clone()).filter(|it| it.end_if(false));
         let tracker =
             known.unwrap_or_else(|| Tracker::new(Plan { has_cpu: true, sample: 1, ..Plan::default() }));
@@ -277,6 +312,8 @@ impl HotKeys {
             self.is_on.store(true, Ordering::Relaxed);
             trackers.of_top.replace(Arc::clone(&tracker))
         }));
-        tracker.report().by_requests
+        let mut totals = BTreeMap::new();
+        tracker.report().add_visible(Metric::Requests, sight, &mut totals);
+        heaviest(totals, REPORTED_KEYS)
     }
 }

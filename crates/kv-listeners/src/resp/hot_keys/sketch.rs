@@ -17,6 +17,7 @@ struct Counter {
     /// The total, less the weight of the keys that have tried to take the counter.
     score: u64,
     total: u64,
+    database: u8,
     has_name: bool,
 }
 
@@ -31,7 +32,7 @@ impl Sketch {
     }
 
     #[inline]
-    pub(super) fn add(&mut self, hash: u64, key: &[u8], weight: u64) {
+    pub(super) fn add(&mut self, hash: u64, database: u8, key: &[u8], weight: u64) {
         let index = (hash >> 32) as usize % SETS;
         let set = &mut self.sets[index];
         let Some(way) = set.iter().position(|counter| counter.hash == hash) else {
@@ -43,7 +44,7 @@ impl Sketch {
             }
             // Among many keys most come once, so a name is copied only when its key comes again.
             let has_name = lowest.total == 0;
-            *lowest = Counter { hash, score: weight, total: weight, has_name };
+            *lowest = Counter { hash, score: weight, total: weight, database, has_name };
             if has_name {
                 self.name(index, way, key);
             }
@@ -63,10 +64,11 @@ impl Sketch {
         self.names[index][way] = [&key[..key.len().min(MAX_NAME_BYTES)], dots].concat();
     }
 
-    /// The keys that have a counter, with their totals.
-    pub(super) fn keys(&self) -> impl Iterator<Item = (&[u8], u64)> {
+    /// The keys that have a counter, each with its database and its total.
+    pub(super) fn keys(&self) -> impl Iterator<Item = (u8, &[u8], u64)> {
         let all = self.sets.iter().flatten().zip(self.names.iter().flatten());
-        all.filter(|(counter, _)| counter.has_name).map(|(counter, name)| (&name[..], counter.total))
+        all.filter(|(counter, _)| counter.has_name)
+            .map(|(counter, name)| (counter.database, &name[..], counter.total))
     }
 }
 
@@ -89,9 +91,9 @@ mod tests {
                 _ => 2 + random.below(1_000_000),
             };
             exact.get_mut(key as usize).into_iter().for_each(|count| *count += 1);
-            sketch.add(SplitMix64::mix(key + 1), &key.to_le_bytes(), 1);
+            sketch.add(SplitMix64::mix(key + 1), 0, &key.to_le_bytes(), 1);
         }
-        let mut found: Vec<(&[u8], u64)> = sketch.keys().collect();
+        let mut found: Vec<(&[u8], u64)> = sketch.keys().map(|(_, key, total)| (key, total)).collect();
         found.sort_unstable_by_key(|(_, total)| std::cmp::Reverse(*total));
         for (key, exact) in (0_u64..).zip(exact) {
             let (name, total) = found[key as usize];
@@ -104,8 +106,8 @@ mod tests {
     #[test]
     fn a_long_name_is_cut() {
         let mut sketch = Sketch::new();
-        sketch.add(7, &[b'k'; 10_000], 3);
+        sketch.add(7, 2, &[b'k'; 10_000], 3);
         let cut = [&[b'k'; MAX_NAME_BYTES][..], b"..."].concat();
-        assert_eq!(Vec::from_iter(sketch.keys()), [(&cut[..], 3)]);
+        assert_eq!(Vec::from_iter(sketch.keys()), [(2, &cut[..], 3)]);
     }
 }

@@ -72,7 +72,9 @@ fn get_user(context: &mut Context<'_>, words: Arguments<'_>) {
     };
     let out = &mut *context.out;
     let Some(user) = users.user(words.get(2)) else { return out.null(version) };
-    out.map(6, version);
+    let mut rights = user.rights();
+    let own = rights.next().expect("a user has rights of its own");
+    out.map(3 + own.len(), version);
     out.bulk(b"flags");
     let flags = user.flags();
     out.set(flags.len(), version);
@@ -80,19 +82,18 @@ fn get_user(context: &mut Context<'_>, words: Arguments<'_>) {
     out.bulk(b"passwords");
     out.array(user.passwords().len());
     user.passwords().iter().for_each(|hash| out.bulk(hash.as_bytes()));
-    let put = |out: &mut Output, rights: [Vec<u8>; 3]| {
-        for (field, value) in ["commands", "keys", "channels"].iter().zip(rights) {
+    let put = |out: &mut Output, rights: Vec<(&str, Vec<u8>)>| {
+        for (field, value) in rights {
             out.bulk(field.as_bytes());
             out.bulk(&value);
         }
     };
-    let mut rights = user.rights();
-    put(out, rights.next().expect("a user has rights of its own"));
+    put(out, own);
     out.bulk(b"selectors");
     let selectors: Vec<_> = rights.collect();
     out.array(selectors.len());
     for rights in selectors {
-        out.map(3, version);
+        out.map(rights.len(), version);
         put(out, rights);
     }
 }
@@ -186,8 +187,13 @@ fn dry_run(context: &mut Context<'_>, words: Arguments<'_>) {
         }
         _ => return context.out.error(&format!("ERR Command '{}' not found", shown(3))),
     }
-    match User::check(user, &&request[..]) {
+    match User::check(user, context.session.database, &&request[..]) {
         Ok(()) => context.out.ok(),
+        Err(Denied::Database { argument, .. }) => {
+            let object = argument.as_ref().unwrap_or(&request[0]);
+            let parts = [b"User ", words.get(2), b" has no permissions to access database ", object];
+            context.out.bulk(&parts.concat());
+        }
         Err(denied @ Denied::Command(_)) => context.out.bulk(denied.reason(words.get(2)).as_bytes()),
         Err(ref denied @ (Denied::Key(ref name) | Denied::Channel(ref name))) => {
             let what: &[u8] = if matches!(denied, Denied::Key(_)) { b"' key" } else { b"' channel" };
@@ -264,6 +270,9 @@ pub(in crate::resp) fn note_refusal(
     denied: &Denied,
 ) {
     let (reason, object) = match denied {
+        Denied::Database { command, argument } => {
+            ("database", argument.as_deref().unwrap_or(command.as_bytes()))
+        }
         Denied::Command(name) => ("command", name.as_bytes()),
         Denied::Channel(channel) => ("channel", &channel[..]),
         Denied::Key(key) => ("key", &key[..]),

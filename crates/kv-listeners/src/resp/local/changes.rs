@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::time;
 use kv_node::changes::{ChangeFeed, Cursor, FeedError, Wanted};
 use kv_protocol::command::reserved::READERS_SETTING;
-use kv_store::acl::User;
+use kv_store::acl::{Sight, User};
 use kv_store::keyspace::{Happening, Listing};
 
 use super::{Context, integer, lower};
@@ -38,7 +38,9 @@ impl<'a> Reading<'a> {
     pub(in crate::resp) fn begin(
         server: &'a ServerState,
         words: Arguments<'a>,
+        user: &User,
     ) -> Result<Reading<'a>, String> {
+        sight(server, user)?;
         let (mut count, mut pattern, mut block) = (DEFAULT_COUNT, None, None);
         for index in (2..words.len()).step_by(2) {
             let value = words.tail(index + 1).next().ok_or("ERR syntax error")?;
@@ -90,10 +92,11 @@ impl<'a> Reading<'a> {
         let deadline = || time::now() + self.server.timeouts.request();
         let end: Instant = deadline();
         let mut is_at_end = waits;
+        let sight = sight(self.server, user)?;
         loop {
             let wanted = Wanted { count: self.count, pattern: self.pattern, waits: is_at_end };
             let step = self.feed.step(&self.cursor, wanted, deadline()).map_err(line)?;
-            self.changes = visible(step.changes, user);
+            self.changes = visible(step.changes, &sight);
             self.cursor = step.cursor;
             is_at_end = step.is_at_end;
             if !self.changes.is_empty() || !waits && (is_at_end || time::now() >= end) {
@@ -104,7 +107,10 @@ impl<'a> Reading<'a> {
 
     /// Writes the reply for `user`, whose rights may have changed during a wait.
     pub(in crate::resp) fn reply(self, user: &User, out: &mut Output) {
-        let changes = visible(self.changes, user);
+        let changes = match sight(self.server, user) {
+            Ok(sight) => visible(self.changes, &sight),
+            Err(error) => return out.error(&error),
+        };
         out.array(2);
         out.bulk(self.cursor.to_string().as_bytes());
         out.array(changes.len());
@@ -121,19 +127,30 @@ impl<'a> Reading<'a> {
 /// Executes `CHANGES` in a transaction, where it does not wait.
 pub(super) fn execute(context: &mut Context<'_>, words: Arguments<'_>) {
     let user = context.session.login.rights();
-    match Reading::begin(context.server, words).and_then(|mut it| it.read(&user, false).map(|()| it)) {
+    match Reading::begin(context.server, words, &user).and_then(|mut it| it.read(&user, false).map(|()| it)) {
         Ok(reading) => reading.reply(&user, context.out),
         Err(error) => context.out.error(&error),
     }
 }
 
-fn visible(changes: Listing, user: &User) -> Listing {
-    if user.is_free() {
+/// Returns what a user may see, or the error for one that may list no keys.
+pub(super) fn sight<'a>(server: &ServerState, user: &'a User) -> Result<Sight<'a>, String> {
+    let sight = Sight::of(user, &server.renames);
+    sight.check_listing().map_err(|reason| format!("NOPERM {reason}"))?;
+    Ok(sight)
+}
+
+fn visible(changes: Listing, sight: &Sight<'_>) -> Listing {
+    if sight.shows_everything() {
         return changes;
     }
     let mut visible = Listing::default();
     for change in kv_protocol::turn::paced(changes.iter()) {
-        if change.happening == Happening::Flushed || user.may_read(change.key) {
+        let is_shown = match change.happening {
+            Happening::Flushed => sight.lists(change.database),
+            _ => sight.shows(change.database, change.key),
+        };
+        if is_shown {
             visible.push(change);
         }
     }

@@ -8,16 +8,17 @@ use fiber_runtime::time;
 use kv_process::runtime::date::unix_time;
 use kv_protocol::command::Reply;
 use kv_protocol::slots::{self, SLOTS, Slots};
-use kv_protocol::wire::hot_keys::{KeyTotals, heaviest};
+use kv_protocol::wire::hot_keys::heaviest;
 use kv_protocol::wire::proto::ClientsResponse;
-use kv_store::acl::User;
+use kv_store::acl::{Sight, User};
 use kv_store::redis::{HotKeys as Subcommand, parse_integer};
 use serde::{Deserialize, Serialize};
 
+use super::changes::sight;
 use super::cluster::NO_SLOT_MAP;
 use super::{Context, lower};
 use crate::resp::decode::Arguments;
-use crate::resp::hot_keys::{Plan, Report};
+use crate::resp::hot_keys::{Metric, Plan, Report};
 use crate::resp::other_nodes::Silence;
 use crate::resp::reply::error_text;
 use crate::resp::state::ServerState;
@@ -73,7 +74,7 @@ fn reply(
     let is_active = reports.iter().any(|report| report.is_active);
     let order = match (subcommand, is_active) {
         (Subcommand::Get, _) if reports.is_empty() => return Ok(Reply::Null),
-        (Subcommand::Get, _) => return Ok(Reply::Array(vec![describe(&reports, user)])),
+        (Subcommand::Get, _) => return Ok(Reply::Array(vec![describe(&reports, &sight(server, user)?)])),
         (Subcommand::Stop, false) => return Ok(Reply::Null),
         (Subcommand::Stop, true) => Order::Stop,
         (Subcommand::Start, true) => return Err("ERR hotkey tracking session already in progress".to_owned()),
@@ -165,7 +166,7 @@ fn parse(server: &ServerState, words: Arguments<'_>) -> Result<Plan, String> {
 
 /// The reply to `HOTKEYS GET`. A node executes the commands of many clients together, so the CPU
 /// time of a key is its share of the requests in the CPU time of all nodes.
-fn describe(reports: &[Report], user: &User) -> Reply {
+fn describe(reports: &[Report], sight: &Sight<'_>) -> Reply {
     let plan = &reports[0].plan;
     let sum = |figure: &dyn Fn(&Report) -> u64| reports.iter().map(figure).sum::<u64>();
     let cpu_us = sum(&|it| it.user_us + it.system_us);
@@ -173,11 +174,9 @@ fn describe(reports: &[Report], user: &User) -> Reply {
     let in_us =
         |requests: u64| (u128::from(cpu_us) * u128::from(requests)).div_ceil(all_requests.into()) as u64;
     let number = |number: u64| Reply::Integer(number as i64);
-    let hottest = |keys: &dyn Fn(&Report) -> &KeyTotals, figure: &dyn Fn(u64) -> u64| {
+    let hottest = |metric: Metric, figure: &dyn Fn(u64) -> u64| {
         let mut totals = BTreeMap::new();
-        for (key, total) in reports.iter().flat_map(keys).filter(|(key, _)| user.may_read(key)) {
-            *totals.entry(key.clone()).or_default() += total;
-        }
+        reports.iter().for_each(|report| report.add_visible(metric, sight, &mut totals));
         let pairs = heaviest(totals, plan.count).into_iter();
         Reply::Array(
             pairs.flat_map(|(key, total)| [Reply::Bulk(key.into()), number(figure(total))]).collect(),
@@ -207,8 +206,8 @@ fn describe(reports: &[Report], user: &User) -> Reply {
         ("total-cpu-time-user-ms", plan.has_cpu, number(sum(&|it| it.user_us) / 1000)),
         ("total-cpu-time-sys-ms", plan.has_cpu, number(sum(&|it| it.system_us) / 1000)),
         ("total-net-bytes", plan.has_net, bytes_of(2)),
-        ("by-cpu-time-us", plan.has_cpu, hottest(&|it| &it.by_requests, &in_us)),
-        ("by-net-bytes", plan.has_net, hottest(&|it| &it.by_bytes, &|bytes| bytes)),
+        ("by-cpu-time-us", plan.has_cpu, hottest(Metric::Requests, &in_us)),
+        ("by-net-bytes", plan.has_net, hottest(Metric::Bytes, &|bytes| bytes)),
     ];
     Reply::fields(
         fields.into_iter().filter(|(_, is_shown, _)| *is_shown).map(|(name, _, value)| (name, value)),

@@ -308,7 +308,9 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
     put("active_defrag_key_misses", &figures.moves.key_misses);
     put("total_active_defrag_time", &figures.total_time().as_millis());
     put("current_active_defrag_time", &figures.current_time().as_millis());
-    for (name, reason) in [("auth", "auth"), ("cmd", "command"), ("key", "key"), ("channel", "channel")] {
+    for (name, reason) in
+        [("auth", "auth"), ("cmd", "command"), ("key", "key"), ("channel", "channel"), ("db", "database")]
+    {
         put(&format!("acl_access_denied_{name}"), &source.server.access.denials.count(reason));
     }
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_protocol::command::program::MAX_CALLS;
+use kv_protocol::command::program::{DATABASES, MAX_CALLS};
 use kv_protocol::command::queued::Queued;
 use kv_protocol::command::received::{Checked, Received};
 use kv_protocol::command::span::Span;
@@ -47,6 +47,8 @@ pub(super) struct Transaction {
     kept: Kept,
     /// One of the commands was refused: EXEC executes none of them.
     has_failed: bool,
+    /// The database of the last `SELECT` among the commands.
+    database: Option<u8>,
 }
 
 /// The commands of a transaction that is executed now.
@@ -174,6 +176,17 @@ impl Session {
         self.transaction.is_some()
     }
 
+    /// Checks a request in the database in which it will run. In a transaction, a queued `SELECT`
+    /// counts.
+    #[inline(always)]
+    pub(in crate::resp) fn check_rights(&self, words: Arguments<'_>) -> Result<(), Denied> {
+        if self.login.is_free() {
+            return Ok(());
+        }
+        let queued = self.transaction.as_ref().and_then(|it| it.database);
+        self.login.check(queued.unwrap_or(self.database), &words)
+    }
+
     /// How many commands wait for EXEC; `None` outside of a transaction.
     pub(super) fn queued(&self) -> Option<usize> {
         self.transaction.as_ref().map(|transaction| transaction.queued.len())
@@ -201,6 +214,10 @@ impl Session {
         limit: usize,
     ) -> Result<(), &'static str> {
         let transaction = self.transaction.as_mut().expect("only a transaction queues commands");
+        if matches!(spec.run, Run::Local(Local::Select)) {
+            let number = redis::parse_integer(words.get(1)).and_then(|number| u8::try_from(number).ok());
+            transaction.database = number.filter(|number| *number < DATABASES).or(transaction.database);
+        }
         if transaction.has_failed {
             // It will not be executed, so nothing is kept.
             return Ok(());
@@ -231,7 +248,8 @@ impl Session {
     /// A command was refused: if it belongs to a transaction, EXEC will execute nothing.
     pub(in crate::resp) fn fail_transaction(&mut self) {
         if let Some(transaction) = &mut self.transaction {
-            *transaction = Transaction { has_failed: true, ..Transaction::default() };
+            *transaction =
+                Transaction { has_failed: true, database: transaction.database, ..Transaction::default() };
         }
     }
 
@@ -262,17 +280,18 @@ impl Session {
         let mut bytes = 0;
         for (spec, span) in transaction.queued {
             let words = Arguments::of(&input, span);
-            let refusal = match (self.login.check(&words), spec.check_reserved(self.database, &words)) {
-                (Ok(()), Ok(())) if matches!(spec.run, Run::Local(Local::Monitor)) => {
-                    Some(NO_MONITOR.to_owned())
-                }
-                (Ok(()), Ok(())) => None,
-                (Ok(()), Err(error)) => Some(error.to_owned()),
-                (Err(denied), _) => {
-                    note_refusal(server, connection, "multi", &self.login, &denied);
-                    Some(refusal_at_exec(&denied))
-                }
-            };
+            let refusal =
+                match (self.login.check(self.database, &words), spec.check_reserved(self.database, &words)) {
+                    (Ok(()), Ok(())) if matches!(spec.run, Run::Local(Local::Monitor)) => {
+                        Some(NO_MONITOR.to_owned())
+                    }
+                    (Ok(()), Ok(())) => None,
+                    (Ok(()), Err(error)) => Some(error.to_owned()),
+                    (Err(denied), _) => {
+                        note_refusal(server, connection, "multi", &self.login, &denied);
+                        Some(refusal_at_exec(&denied))
+                    }
+                };
             if let Some(error) = refusal {
                 let mut out = Output::new();
                 out.error(&error);
@@ -314,6 +333,7 @@ impl Session {
 /// The reply to a command that was allowed when it was queued.
 fn refusal_at_exec(denied: &Denied) -> String {
     let reason = match denied {
+        Denied::Database { .. } => "no permission to access the database",
         Denied::Command(_) => "no permission to execute the command or subcommand",
         Denied::Channel(_) => "no permission to access one of the channels used as arguments",
         Denied::Key(_) => "no permission to touch the specified keys",

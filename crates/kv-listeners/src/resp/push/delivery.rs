@@ -17,7 +17,7 @@ use super::burst::Burst;
 use super::registration::Registration;
 use super::revoker::Revoker;
 use super::subscriptions::Subscriptions;
-use super::tracking::TrackingTable;
+use super::tracking::{KeyChanges, TrackingTable};
 use crate::api::NodeApi;
 use crate::listener::Listener;
 use crate::resp::client::Client;
@@ -114,11 +114,8 @@ impl Delivery {
                         self.subscriptions.deliver((registration.shard, index), &message, &mut burst)
                     });
                 }
-                ApplyEvent::Changed { key, author } => {
-                    changed
-                        .entry(key)
-                        .and_modify(|first| *first = if *first == author { author } else { 0 })
-                        .or_insert(author);
+                ApplyEvent::Changed { database, key, author } => {
+                    changed.entry(key).or_insert(KeyChanges::by(author)).add(database, author);
                 }
                 ApplyEvent::Flushed => self.tracking_table.invalidate_all(),
                 ApplyEvent::Gap => {

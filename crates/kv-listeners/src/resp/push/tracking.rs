@@ -10,6 +10,9 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
+use kv_protocol::command::program::DATABASES;
+use kv_store::acl::{Directory, Sight, Visibility};
+use kv_store::redis::renames::Renames;
 use kv_values::budget::{Budget, Charge, Part};
 use smallvec::SmallVec;
 
@@ -37,6 +40,34 @@ pub(in crate::resp) struct Tracking {
     /// `Some(true)` for `OPTIN`, `Some(false)` for `OPTOUT`.
     pub(in crate::resp) opts_in: Option<bool>,
     pub(in crate::resp) no_loop: bool,
+}
+
+/// The changes of the keys with one name, in a series of entries.
+#[derive(Clone, Copy)]
+pub(in crate::resp) struct KeyChanges {
+    /// The connection with `NOLOOP` that has made all of them, or a number that no connection has.
+    author: u64,
+    /// One bit for each database with a change.
+    databases: u16,
+}
+
+impl KeyChanges {
+    pub(in crate::resp) fn by(author: u64) -> KeyChanges {
+        KeyChanges { author, databases: 0 }
+    }
+
+    pub(in crate::resp) fn add(&mut self, database: u8, author: u64) {
+        self.databases |= 1_u16.unbounded_shl(database.into());
+        if self.author != author {
+            self.author = 0;
+        }
+    }
+
+    /// The most that a user may learn of one of the keys.
+    fn visibility(self, key: &[u8], sight: &Sight<'_>) -> Visibility {
+        let databases = (0..DATABASES).filter(|database| self.databases & 1 << database != 0);
+        databases.map(|database| sight.of_key(database, key)).max().unwrap_or(Visibility::Hidden)
+    }
 }
 
 #[derive(Default)]
@@ -135,12 +166,12 @@ impl TrackingTable {
     }
 
     /// Reports keys that have changed, each to all but its author.
-    pub(in crate::resp) fn invalidate(&self, keys: &BTreeMap<Bytes, u64>) {
+    pub(in crate::resp) fn invalidate(&self, keys: &BTreeMap<Bytes, KeyChanges>) {
         if keys.is_empty() {
             return;
         }
-        for (key, author) in keys {
-            let readers = self.table.lock(|table| table.take_readers(key, *author));
+        for (key, changes) in keys {
+            let readers = self.table.lock(|table| table.take_readers(key, changes.author));
             // One that has changed to `BCAST` since its read hears of the key below, or not at all.
             let reads = |reader: &u64| !self.table.lock(|table| table.broadcasts.contains_key(reader));
             readers.into_iter().filter(reads).for_each(|reader| self.send_invalidation(reader, &[key]));
@@ -149,18 +180,33 @@ impl TrackingTable {
         for (connection, tracking) in self.table.lock(|table| table.broadcasts.clone()) {
             for prefix in tracking.prefixes.iter().flatten() {
                 let all = keys.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(prefix));
-                let mut own: Vec<&Bytes> =
-                    all.filter(|(_, author)| **author != connection).map(|(key, _)| key).collect();
-                if own.is_empty() {
-                    continue;
-                }
-                let Some(login) = self.listener.get(connection).and_then(|it| it.data.login()) else { break };
-                let user = login.user(users.get_or_insert_with(|| self.access.users()));
-                own.retain(|key| user.is_free() || user.may_read(key));
+                let own = Vec::from_iter(all.filter(|(_, changes)| changes.author != connection));
                 if !own.is_empty() {
-                    self.send_invalidation(connection, &own);
+                    self.broadcast(connection, own, users.get_or_insert_with(|| self.access.users()));
                 }
             }
+        }
+    }
+
+    /// Reports to a client with `BCAST` the changes of the keys that its user may read. If the user
+    /// may not list one of them, the client empties its whole cache instead, and learns no name.
+    fn broadcast(&self, connection: u64, keys: Vec<(&Bytes, &KeyChanges)>, users: &Directory) {
+        let Some(client) = self.listener.get(connection) else { return };
+        let Some(login) = client.data.login() else { return };
+        let selected = client.data.shown.lock(|shown| shown.database);
+        // Tracking is a command of Redis, which renaming other commands does not restrict.
+        let sight = Sight::of(login.user(users), &Renames::default()).with_selected(selected);
+        let shows_everything = sight.shows_everything();
+        let mut names = Vec::with_capacity(keys.len());
+        for (key, changes) in keys {
+            match if shows_everything { Visibility::Listed } else { changes.visibility(key, &sight) } {
+                Visibility::Hidden => {}
+                Visibility::Unlisted => return self.send_invalidation(connection, &[]),
+                Visibility::Listed => names.push(key),
+            }
+        }
+        if !names.is_empty() {
+            self.send_invalidation(connection, &names);
         }
     }
 

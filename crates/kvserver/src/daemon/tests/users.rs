@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 
 use fiber_runtime::net::TcpStream;
-use kv_protocol::command::since::USERS_SINCE;
+use kv_protocol::command::since::{DATABASE_RULES_SINCE, USERS_SINCE};
 
 use super::*;
 
@@ -136,6 +136,28 @@ fn no_user_is_made_while_a_member_does_not_check_rights() {
         cluster.restart(0);
         wait("the version of the upgraded node", || {
             (admin.call(&["ACL", "SETUSER", "app", "on"]) == "+OK").then_some(())
+        });
+    });
+}
+
+/// A node of 0.6.0 cannot read such a user.
+#[test]
+fn no_user_is_limited_to_databases_while_a_member_does_not_know_such_rules() {
+    in_simulation(|| {
+        let (mut cluster, ports) = cluster(2);
+        let older = Options { application: Some(DATABASE_RULES_SINCE - 1), ..Options::default() };
+        cluster.nodes[0] = Some(start_with(cluster.config.clone(), NodeId(0), older).unwrap());
+        cluster.restart(1);
+        cluster.leader();
+        let mut admin = Redis::connect(ports[1]);
+        let error = admin.call(&["ACL", "SETUSER", "app", "(db=1)"]);
+        assert!(error.contains("node 0 runs an older one"), "{error}");
+        assert_eq!(admin.call(&["ACL", "USERS"]), "[default]");
+        assert_eq!(admin.call(&["ACL", "SETUSER", "app", "alldbs"]), "+OK");
+        cluster.stop(0);
+        cluster.restart(0);
+        wait("the version of the upgraded node", || {
+            (admin.call(&["ACL", "SETUSER", "app", "db=1"]) == "+OK").then_some(())
         });
     });
 }

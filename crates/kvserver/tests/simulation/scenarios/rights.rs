@@ -1,4 +1,5 @@
-//! A right is checked when it is used: what a connection has begun ends with its right.
+//! The rights of users. A right is checked when it is used, so what a connection has begun ends with
+//! its right.
 
 use std::time::Duration;
 
@@ -157,5 +158,115 @@ fn each_executed_flush_is_logged_once() {
             app.call(requests);
             assert_eq!(trace::count("data flushed") - before, flushes, "{requests}");
         }
+    });
+}
+
+/// Runs `body` with one shard, and with two of which the second has the key `k`.
+fn with_shards(body: impl Fn(&Cluster) + Sync) {
+    for shards in [1, 2] {
+        scenario(Layout { shards, ..Layout::default() }, |cluster| {
+            if shards > 1 {
+                cluster.move_slot("k", 1).unwrap();
+                cluster.await_moves();
+            }
+            body(cluster);
+        });
+    }
+}
+
+/// Gives the user `app` further rules, and waits until all nodes have them.
+fn restrict(admin: &mut Client, rules: &str) {
+    assert_eq!(admin.call(&format!("ACL SETUSER app {rules}")).text(), "OK");
+    time::sleep(SECOND);
+}
+
+#[test]
+fn no_command_takes_a_user_out_of_its_databases() {
+    with_shards(|cluster| {
+        let (mut admin, mut app) = admin_and_app(cluster);
+        admin.call("SET k secret");
+        restrict(&mut admin, "db=1,2");
+        for (lines, expected) in [
+            ("GET k\nMOVE k 1\nCOPY k k DB 1\nDBSIZE\nPING", "NOPERM NOPERM NOPERM NOPERM -"),
+            ("MULTI\nSELECT 1\nSET k own\nEXEC\nGET k", "- - - - -"),
+            ("MULTI\nSELECT 0\nEXEC", "- NOPERM EXECABORT"),
+            ("SELECT 0\nMOVE k 0\nCOPY k k REPLACE DB 0", "NOPERM NOPERM NOPERM"),
+            ("SWAPDB 0 1\nFLUSHALL\nONCE {k}r 9 MOVE k 0", "NOPERM NOPERM NOPERM"),
+            (r#"EVAL "redis.call('SELECT', 0) return redis.call('GET', KEYS[1])" 1 k"#, "ERR"),
+            (r#"EVAL "return redis.call('MOVE', KEYS[1], 0)" 1 k"#, "ERR"),
+            (r#"EVAL "redis.call('SELECT', 2) return redis.call('SET', KEYS[1], 1)" 1 k"#, "-"),
+            ("FLUSHDB\nPSYNC ? -1", "- NOPERM"),
+        ] {
+            app.send(lines);
+            assert_eq!(app.codes(lines), expected, "{lines}");
+        }
+        assert_eq!(admin.call("GET k").text(), "secret");
+        assert!(app.call("ACL LOG").texts().windows(2).any(|pair| pair == ["reason", "database"]));
+        assert!(admin.call("ACL GETUSER app").texts().ends_with(&["databases", "db=1,2", "selectors"]));
+        assert_eq!(
+            admin.call("ACL DRYRUN app SELECT 3").text(),
+            "User app has no permissions to access database 3"
+        );
+    });
+}
+
+#[test]
+fn what_waits_in_a_database_ends_with_the_right_to_it() {
+    scenario(Layout::default(), |cluster| {
+        for state in ["BLPOP jobs 0", "CLIENT TRACKING ON BCAST\nBLPOP jobs 0"] {
+            let (mut admin, mut app) = admin_and_app(cluster);
+            app.call("SELECT 1");
+            app.send(state);
+            state.lines().skip(1).for_each(|_| drop(app.reply()));
+            time::sleep(SECOND);
+            restrict(&mut admin, if state.starts_with("BLPOP") { "db=0" } else { "db=1" });
+            assert_eq!(app.receive(SECOND), Err(Silence::Closed), "{state}");
+        }
+        let (mut admin, mut app) = admin_and_app(cluster);
+        app.call("SELECT 1\nMULTI\nSET k v");
+        restrict(&mut admin, "db=0");
+        assert_eq!(app.call("EXEC").items()[0].error_code(), Some("NOPERM"));
+    });
+}
+
+#[test]
+fn changes_hot_keys_and_tracking_name_only_keys_of_the_databases_that_the_user_can_list() {
+    const WRITES: &str = "SELECT 5\nSET {k}secret 1\nSELECT 1\nSET {k}own 1";
+    for rules in ["-select +select|1", "db=1", "-scan -keys (db=1 +scan)"] {
+        with_shards(|cluster| {
+            let (mut admin, mut app) = admin_and_app(cluster);
+            restrict(&mut admin, rules);
+            let cursor = app.call("HOTKEYS START METRICS 1 CPU\nCHANGES $").items()[0].text().to_owned();
+            let mut cache = app.machine.connect();
+            cache.call("HELLO 3 AUTH app pw\nCLIENT TRACKING ON BCAST");
+            // A cache is emptied when its node begins to follow another shard.
+            while cache.receive(SECOND).is_ok() {}
+            WRITES.lines().for_each(|line| drop(admin.call(line)));
+            let pushes = Vec::from_iter(std::iter::from_fn(|| cache.receive(SECOND).ok()));
+            let pushes = Value::Array(pushes);
+            // A user that can read a key, and cannot list it, empties its cache.
+            let is_emptied = pushes.items().iter().any(|push| push.items()[1] == Value::Null);
+            assert_eq!(is_emptied, rules.starts_with("-scan"), "{rules}: {pushes:?}");
+            admin.call("SELECT 5\nFLUSHDB");
+            let changes = app.call(&format!("CHANGES {cursor}"));
+            assert_eq!(changes.items()[1].items().len(), 1, "{rules}: {changes:?}");
+            for shown in [changes, app.call("HOTKEYS GET"), pushes] {
+                let names = Vec::from_iter(shown.texts().into_iter().filter(|text| text.starts_with("{k}")));
+                assert!(names == ["{k}own"] || (is_emptied && names.is_empty()), "{rules}: {shown:?}");
+            }
+        });
+    }
+}
+
+#[test]
+fn a_reader_of_changes_that_loses_scan_during_its_wait_gets_no_name() {
+    scenario(Layout::default(), |cluster| {
+        let (mut admin, mut app) = admin_and_app(cluster);
+        app.send("CHANGES $ BLOCK 0");
+        time::sleep(SECOND);
+        restrict(&mut admin, "-scan -keys");
+        admin.call("SET secret 1");
+        assert_eq!(app.reply().error_code(), Some("NOPERM"));
+        assert_eq!(app.call("CHANGES $").error_code(), Some("NOPERM"));
     });
 }
