@@ -246,6 +246,11 @@ impl FrameReader {
         self.decoder.is_in_message()
     }
 
+    /// Returns the decoder, to change its limits.
+    pub(crate) fn decoder(&mut self) -> &mut Decoder {
+        &mut self.decoder
+    }
+
     /// Returns the first bytes of the connection.
     pub(crate) fn first_bytes(&self) -> &[u8] {
         &self.first

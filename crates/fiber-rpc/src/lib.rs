@@ -125,7 +125,8 @@ pub use metadata::Metadata;
 pub use pool::{Lease, Pool, PoolConfig, PoolStats, PooledCaller};
 pub use reflection::MethodKind;
 pub use server::{
-    Incoming, Outgoing, Server, ServerBuilder, ServerHandle, ServerLimits, ServerStats, ShutdownReport,
+    Admission, Incoming, Outgoing, Reservation, Server, ServerBuilder, ServerHandle, ServerLimits,
+    ServerStats, ShutdownReport,
 };
 pub use service::{CallContext, Dispatch, Service};
 pub use status::{Code, Status};

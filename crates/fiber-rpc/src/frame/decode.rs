@@ -464,6 +464,26 @@ impl Decoder {
         self.read_size == MIN_READ && !self.is_in_message()
     }
 
+    /// Whether bytes of a header have arrived, and wait to be decoded.
+    pub(crate) fn is_at_header(&self) -> bool {
+        matches!(self.state, State::Head) && !self.buffer.is_empty()
+    }
+
+    /// Sets the limit for the messages that begin from now on.
+    pub(crate) fn set_max_payload(&mut self, bytes: usize) {
+        self.limits.max_payload = bytes;
+    }
+
+    /// Keeps the next read short, so that the buffer does not grow.
+    pub(crate) fn read_little(&mut self) {
+        self.read_size = MIN_READ;
+    }
+
+    /// The number of messages that are between two of their parts.
+    pub(crate) fn partial_messages(&self) -> usize {
+        self.parts.len()
+    }
+
     /// Whether a message is between two of its parts.
     pub fn has_parts(&self) -> bool {
         !self.parts.is_empty()

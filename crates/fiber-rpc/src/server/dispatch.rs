@@ -362,7 +362,11 @@ impl Drop for Call {
             running.bytes -= self.bytes;
             running.replies -= reply;
             let left = (!one_way).then(|| running.remove(self.call_id));
-            (left, reply > 0 || (running.calls == 0 && (running.stopping || running.draining)))
+            (
+                left,
+                reply > 0
+                    || (running.calls == 0 && (running.stopping || running.draining || running.is_awaited)),
+            )
         }));
     }
 }

@@ -11,6 +11,7 @@
 //! not read its replies, its requests are not read either.
 
 mod accept;
+mod admission;
 mod around;
 mod dispatch;
 mod fairness;
@@ -34,6 +35,7 @@ use fiber_runtime::net::TcpListener;
 use fiber_runtime::{FiberBuilder, time};
 use rustc_hash::FxHashMap;
 
+pub use self::admission::{Admission, Reservation};
 pub use self::limits::ServerLimits;
 pub use crate::service::{Incoming, Outgoing};
 
@@ -56,6 +58,7 @@ pub struct ServerBuilder {
     services: FxHashMap<Box<[u8]>, Arc<dyn Service>>,
     limits: ServerLimits,
     overflow: Option<Overflow>,
+    admission: Option<Box<dyn Admission>>,
     interceptors: Vec<Box<dyn Interceptor>>,
     metrics: Option<CallMetrics>,
     /// Makes a service that describes all the others.
@@ -93,6 +96,7 @@ impl Default for ServerBuilder {
             services: FxHashMap::default(),
             limits: ServerLimits::default(),
             overflow: None,
+            admission: None,
             interceptors: Vec::new(),
             metrics: Some(CallMetrics::new()),
             last_service: None,
@@ -136,6 +140,12 @@ impl ServerBuilder {
         is_for: impl Fn(IpAddr) -> bool + Send + Sync + 'static,
     ) -> ServerBuilder {
         self.overflow = Some(Overflow { places, is_for: Box::new(is_for) });
+        self
+    }
+
+    /// Makes connections log in before they may call other services or send long messages.
+    pub fn admission(mut self, admission: impl Admission) -> ServerBuilder {
+        self.admission = Some(Box::new(admission));
         self
     }
 
@@ -212,6 +222,7 @@ impl ServerBuilder {
             services: builder.services,
             limits: builder.limits,
             overflow: builder.overflow,
+            admission: builder.admission,
             interceptors: builder.interceptors,
             metrics: builder.metrics,
             tls: builder.tls,
@@ -260,6 +271,7 @@ struct Shared {
     services: FxHashMap<Box<[u8]>, Arc<dyn Service>>,
     limits: ServerLimits,
     overflow: Option<Overflow>,
+    admission: Option<Box<dyn Admission>>,
     interceptors: Vec<Box<dyn Interceptor>>,
     metrics: Option<CallMetrics>,
     tls: Option<ServerTls>,

@@ -10,8 +10,8 @@ use std::time::Instant;
 
 use rustc_hash::FxHashMap;
 
-use super::Shared;
 use super::session::Connection;
+use super::{Reservation, Shared};
 use crate::frame::{Header, Kind};
 use crate::status::{Code, Status};
 
@@ -22,10 +22,13 @@ pub(super) struct Reserved {
     arriving: FxHashMap<u64, Arriving>,
 }
 
-struct Arriving {
+pub(super) struct Arriving {
+    /// What the limits of running calls count for it.
     bytes: usize,
     /// When its first header arrived: the remaining time of its caller counts from there.
-    since: Instant,
+    pub(super) since: Instant,
+    /// What the server's [`Admission`](super::Admission) has granted.
+    pub(super) reservation: Option<Reservation>,
 }
 
 impl Reserved {
@@ -40,13 +43,17 @@ impl Reserved {
     /// Reserves room for a long message that begins to arrive at `now`, or returns why there is
     /// none.
     pub(super) fn reserve(&mut self, header: &Header, now: Instant) -> Result<(), Status> {
-        // Messages of a stream are bounded by its window, and by the limit of its method when they
-        // are complete.
-        if !matches!(header.kind(), Some(Kind::Request | Kind::OneWay)) {
-            return Ok(());
-        }
         // The decoder has checked it against the limit of a message, which is a `usize`.
         let size = usize::try_from(header.total_size()).unwrap_or(usize::MAX);
+        let service = str::from_utf8(&header.service_name).unwrap_or_default();
+        let admission = self.shared.admission.as_ref();
+        let reservation =
+            admission.map(|it| it.reserve(&self.connection.context(), service, size)).transpose()?;
+        // The window of a stream and the limit of its method bound its messages.
+        if header.kind() == Some(Kind::Data) {
+            self.arriving.insert(header.call_id, Arriving { bytes: 0, since: now, reservation });
+            return Ok(());
+        }
         let limit = self.shared.limit_of(&header.service_name, &header.method_name);
         if size > limit {
             let text = format!("arguments of {size} bytes exceed the limit of {limit} of this method");
@@ -55,19 +62,19 @@ impl Reserved {
         self.connection
             .take_bytes(&self.shared, size)
             .map_err(|message| Status::refusal(Code::Overloaded, message))?;
-        self.arriving.insert(header.call_id, Arriving { bytes: size, since: now });
+        self.arriving.insert(header.call_id, Arriving { bytes: size, since: now, reservation });
         Ok(())
     }
 
     /// Called when the message is complete, or will not be: the call then counts its bytes itself.
-    /// Returns when the message began, if it had a reservation.
-    pub(super) fn release(&mut self, call_id: u64) -> Option<Instant> {
+    /// Returns `None` for a short message.
+    pub(super) fn release(&mut self, call_id: u64) -> Option<Arriving> {
         if self.arriving.is_empty() {
             return None;
         }
-        let Arriving { bytes, since } = self.arriving.remove(&call_id)?;
-        self.connection.give_bytes(&self.shared, bytes);
-        Some(since)
+        let arrived = self.arriving.remove(&call_id)?;
+        self.connection.give_bytes(&self.shared, arrived.bytes);
+        Some(arrived)
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use fiber_runtime::{CancelToken, Fiber};
 use rustc_hash::FxHashMap;
 
+use super::Reservation;
 use super::server_stream::OpenStream;
 use crate::status::Status;
 
@@ -21,6 +22,8 @@ pub(super) struct Running {
     pub(super) stopping: bool,
     /// The reader has seen the end of the stream, and waits for the last call as well.
     pub(super) draining: bool,
+    /// The reader waits for the end of a call of the login service.
+    pub(super) is_awaited: bool,
     /// The calls that can be cancelled, by number. Numbers are unique.
     open: FxHashMap<u64, Open>,
 }
@@ -34,6 +37,8 @@ struct Open {
     /// The token of the call, if its method has asked for it.
     token: Option<CancelToken>,
     cancelled: bool,
+    /// The memory of a long request.
+    reservation: Option<Reservation>,
 }
 
 /// The parts of a call that learn of its cancellation; notify them outside the lock.
@@ -42,6 +47,7 @@ pub(super) struct Interrupted {
     fiber: Option<Fiber>,
     stream: Option<Arc<OpenStream>>,
     token: Option<CancelToken>,
+    _reservation: Option<Reservation>,
 }
 
 impl Running {
@@ -57,6 +63,14 @@ impl Running {
 
     pub(super) fn insert(&mut self, call_id: u64, stream: Option<Arc<OpenStream>>) {
         self.open.insert(call_id, Open { stream, ..Open::default() });
+    }
+
+    /// Keeps `reservation` until the call ends. Returns it if the call has ended already.
+    pub(super) fn hold(&mut self, call_id: u64, reservation: Reservation) -> Option<Reservation> {
+        match self.open.get_mut(&call_id) {
+            Some(open) => open.reservation.replace(reservation),
+            None => Some(reservation),
+        }
     }
 
     /// Called when the call starts in `fiber`; `false` if it was cancelled before.
@@ -85,8 +99,8 @@ impl Running {
     /// Called when the call has ended, or cannot be interrupted any more. Drop the result outside
     /// the lock.
     pub(super) fn remove(&mut self, call_id: u64) -> Interrupted {
-        let Open { fiber, stream, token, .. } = self.open.remove(&call_id).unwrap_or_default();
-        Interrupted { fiber, stream, token }
+        let Open { fiber, stream, token, reservation, .. } = self.open.remove(&call_id).unwrap_or_default();
+        Interrupted { fiber, stream, token, _reservation: reservation }
     }
 
     pub(super) fn stream(&self, call_id: u64) -> Option<Arc<OpenStream>> {
@@ -113,7 +127,12 @@ impl Running {
 impl Open {
     fn cancel(&mut self) -> Interrupted {
         self.cancelled = true;
-        Interrupted { fiber: self.fiber.take(), stream: self.stream.clone(), token: self.token.take() }
+        Interrupted {
+            fiber: self.fiber.take(),
+            stream: self.stream.clone(),
+            token: self.token.take(),
+            _reservation: None,
+        }
     }
 }
 

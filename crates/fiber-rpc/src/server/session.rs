@@ -5,6 +5,7 @@ mod close;
 mod encrypted;
 mod inbound;
 mod outbound;
+mod stranger;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};

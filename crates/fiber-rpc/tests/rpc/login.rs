@@ -1,10 +1,11 @@
 //! Channels and pools that log in on each connection.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use fiber_rpc::{
-    Bytes, CallContext, Channel, Code, Login, LoginCalls, Pool, PoolConfig, Server, ServerHandle, Service,
-    Status,
+    Admission, Bytes, CallContext, Channel, Code, Login, LoginCalls, Pool, PoolConfig, Reservation, Server,
+    ServerHandle, Service, Status,
 };
 
 use crate::support::{any_address, patient, run, soon};
@@ -60,5 +61,85 @@ fn no_call_is_sent_after_a_failed_login() {
         let channel = Channel::new(serve().local_addr(), patient()).with_login(Some(Arc::new(As("mallory"))));
         let error = channel.call("test.Names", "Who", Bytes::new(), soon()).unwrap_err();
         assert!(error.is_not_sent() && error.to_string().ends_with("login failed: no such user"), "{error}");
+    });
+}
+
+/// Admits connections that have a name, and grants them 1 MiB.
+struct Named(Arc<AtomicUsize>);
+
+/// Bytes that are counted until the drop.
+struct Granted(Arc<AtomicUsize>, usize);
+
+impl Drop for Granted {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Ordering::SeqCst);
+    }
+}
+
+impl Admission for Named {
+    fn login_service(&self) -> &str {
+        "test.Names"
+    }
+
+    fn check_login(&self, cx: &CallContext) -> Result<(), Status> {
+        let name = cx.connection_state::<OnceLock<Bytes>>().get();
+        name.map(drop).ok_or_else(|| Status::not_executed(Code::Unauthenticated, "who is there?"))
+    }
+
+    fn reserve(&self, _: &CallContext, _: &str, bytes: usize) -> Result<Reservation, Status> {
+        if bytes > 1 << 20 {
+            return Err(Status::not_executed(Code::Overloaded, "no memory"));
+        }
+        self.0.fetch_add(bytes, Ordering::SeqCst);
+        Ok(Box::new(Granted(Arc::clone(&self.0), bytes)))
+    }
+}
+
+/// Answers with the bytes that are granted while its call runs.
+struct Meter(Arc<AtomicUsize>);
+
+impl Service for Meter {
+    fn name(&self) -> &str {
+        "test.Meter"
+    }
+
+    fn call(&self, _: &CallContext, _: &str, _: Bytes) -> Result<Bytes, Status> {
+        Ok(self.0.load(Ordering::SeqCst).to_string().into())
+    }
+}
+
+fn serve_with_admission() -> ServerHandle {
+    let granted = Arc::<AtomicUsize>::default();
+    let server = Server::builder().service(Names).service(Meter(Arc::clone(&granted)));
+    server.admission(Named(granted)).bind(any_address()).unwrap().spawn()
+}
+
+#[test]
+fn a_stranger_gets_only_short_calls_of_the_login_service() {
+    run(1, || {
+        let channel = Channel::new(serve_with_admission().local_addr(), patient());
+        let call = |service, method, bytes| channel.call(service, method, vec![b'a'; bytes].into(), soon());
+        for bytes in [0, 4096, 4097, 100_000, 5 << 20] {
+            let error = call("test.Meter", "Read", bytes).unwrap_err();
+            assert!(error.is_not_executed(), "{error}");
+            assert_eq!(error.status().unwrap().message(), "who is there?");
+        }
+        let error = call("test.Names", "LogIn", 4097).unwrap_err();
+        assert_eq!(error.status().unwrap().code(), Code::InvalidArgument);
+        call("test.Names", "LogIn", 4096).unwrap();
+        assert_eq!(call("test.Meter", "Read", 10_000).unwrap(), "0");
+    });
+}
+
+#[test]
+fn a_long_request_holds_its_reservation_until_its_call_ends() {
+    run(1, || {
+        let address = serve_with_admission().local_addr();
+        let channel = Channel::new(address, patient()).with_login(Some(Arc::new(As("ada"))));
+        let read = |bytes| channel.call("test.Meter", "Read", vec![0; bytes].into(), soon());
+        assert_eq!(read(1 << 20).unwrap(), "1048576");
+        assert_eq!(read(0).unwrap(), "0");
+        let error = read(2 << 20).unwrap_err();
+        assert!(error.is_not_executed() && error.status().unwrap().code() == Code::Overloaded);
     });
 }

@@ -43,6 +43,16 @@ impl Connection {
         let mut reserved = Reserved::new(shared, self);
         let mut replies = Items::new();
         let mut idle = limits.handshake_timeout;
+        if let Some(admission) = &shared.admission {
+            let logged_in = self.await_login(shared, &**admission, &mut reader, &mut reserved);
+            let handled =
+                logged_in.and_then(|()| self.handle_all(shared, &mut reader, &mut reserved, time::now()));
+            self.outbox().release_writer();
+            if let Err(cause) = handled {
+                return cause;
+            }
+            idle = limits.idle_timeout;
+        }
         let mut idle_since = time::now();
         let mut next_keepalive = idle_since + KEEPALIVE_INTERVAL;
         let mut incomplete_since = None;
@@ -138,7 +148,7 @@ impl Connection {
 
     /// Handles the first frame: it must be a greeting, and is answered with the server's greeting.
     #[cold]
-    fn greet(&self, frame: &Frame) -> Result<(), Disconnect> {
+    pub(super) fn greet(&self, frame: &Frame) -> Result<(), Disconnect> {
         let client = handshake::accept(frame)?;
         let flow = ConnectionFlow::new(self.windows, client.windows);
         assert!(self.client.set((client, flow)).is_ok(), "only the reader greets, and once");
@@ -147,7 +157,8 @@ impl Connection {
     }
 
     /// Handles a decoded frame, on the reader fiber.
-    fn handle(
+    #[inline(always)]
+    pub(super) fn handle(
         self: &Arc<Self>,
         shared: &Arc<Shared>,
         decoded: &mut Decoded,
@@ -170,8 +181,13 @@ impl Connection {
         let Some(kind @ (Kind::Request | Kind::OneWay)) = frame.header.kind() else {
             return self.handle_other(shared, frame, reserved);
         };
-        let since = reserved.release(frame.header.call_id).unwrap_or(now);
-        Call::handle(shared, self, frame, kind == Kind::OneWay, since)
+        let call_id = frame.header.call_id;
+        let arrived = reserved.release(call_id);
+        Call::handle(shared, self, frame, kind == Kind::OneWay, arrived.as_ref().map_or(now, |it| it.since))?;
+        if let Some(reservation) = arrived.and_then(|it| it.reservation) {
+            drop(self.running.with(|running| running.hold(call_id, reservation)));
+        }
+        Ok(())
     }
 
     /// Handles the header of a long message: reserves room for the message, or refuses it.
@@ -186,7 +202,7 @@ impl Connection {
         self.charge_credit(header)?;
         let wanted = match header.kind() {
             Some(Kind::Request | Kind::OneWay) => reserved.reserve(header, now),
-            Some(Kind::Data) => self.check_stream(header),
+            Some(Kind::Data) => self.check_stream(header).and_then(|()| reserved.reserve(header, now)),
             // No other kind of frame needs a long payload.
             _ => Err(Status::invalid_argument("a frame of this kind has no long payload")),
         };
@@ -211,6 +227,8 @@ impl Connection {
             Some(Kind::Data) => {
                 if !frame.header.is_announced() {
                     self.charge_credit(&frame.header)?;
+                } else {
+                    reserved.release(call_id);
                 }
                 let message = Message::of(&frame.header, std::mem::take(&mut frame.payload));
                 match self.running.read(|running| running.stream(call_id)) {
