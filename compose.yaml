@@ -1,6 +1,6 @@
 # Three nodes of Moon: `docker compose up --wait`. docs/start/helm-and-compose.md describes this file.
 # Clients on the host connect to 127.0.0.1 at the ports 6379 to 6381, and clients in other containers to moon:6379.
-# MOON_PASSWORD sets a password of letters and digits, and MOON_IMAGE names another image.
+# MOON_PASSWORD sets a password without single quotes and commas, and MOON_IMAGE names another image.
 name: moon
 
 x-node: &node
@@ -22,9 +22,10 @@ x-node: &node
   # Each variable KVSERVER_KEY sets a key of `kvserver reference`.
   environment:
     KVSERVER_DATA: /data
-    KVSERVER_PASSWORD: ${MOON_PASSWORD:-}
-    # Without a cluster secret, other containers could read the data at the peer port without the password.
-    KVSERVER_CLUSTER_SECRET: ${MOON_PASSWORD:+cluster-secret-of-${MOON_PASSWORD}}
+    KVSERVER_PASSWORD: "'${MOON_PASSWORD:-}'"
+    # With a password, the nodes log in to each other with this secret.
+    KVSERVER_CLUSTER_SECRET: "'${MOON_PASSWORD:+cluster-secret-of-${MOON_PASSWORD}}'"
+    # Without a password, all containers of the network may read and write.
     KVSERVER_PROTECTED_MODE: "off"
     KVSERVER_RPC_PLAINTEXT: anywhere
     KVSERVER_HELLO_SERVER: redis

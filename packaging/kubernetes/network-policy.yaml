@@ -1,4 +1,4 @@
-# Only nodes reach the port for nodes, which has no password.
+# Only nodes reach the peer port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -5,6 +5,8 @@
 #![forbid(unsafe_code)]
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 
+mod access;
+
 pub mod endpoint;
 
 pub mod equal;
@@ -54,6 +56,7 @@ use fiber_rpc::tls::Plaintext;
 use kv_process::logging;
 use kv_protocol::text;
 
+pub use access::is_same_machine;
 pub use modes::{LeaseUse, LogFormat, SyncMode, TlsClients};
 pub use nodes::is_address;
 pub use nodes::{Advertised, MAX_NODE_ID, NodeAddresses, look_up};
@@ -65,6 +68,13 @@ pub use written::quote;
 /// Returns whether no output may show the value of `key`, which may be in any letter case.
 pub fn is_secret(key: &str) -> bool {
     matches!(&*written::canonical(key), "password" | "cluster_secret" | "rename_commands")
+}
+
+/// Returns whether an empty value of `key` would let more callers in.
+fn is_protection(key: &str) -> bool {
+    is_secret(key.strip_suffix("_file").unwrap_or(key))
+        || key.starts_with("tls_")
+        || key.starts_with("resp_tls_")
 }
 
 /// Returns whether conf files have `key`, which may be in any letter case.
@@ -170,8 +180,8 @@ pub struct Config {
 
 impl Config {
     /// Reads `file`, then puts `environment` and `flags` above it. Also gives the names of
-    /// environment variables that begin with the prefix but name no key: not errors, because
-    /// schedulers set such variables for their own ends.
+    /// environment variables that begin with the prefix and resemble no key: not errors, because
+    /// schedulers set such variables for their own ends. An empty variable counts as not set.
     ///
     /// # Errors
     /// The first thing that is wrong.
@@ -244,8 +254,11 @@ impl Config {
             let origin = Origin::Environment(name.clone());
             if settings::is_key(&key) || nodes::is_key(&key) {
                 let read = read_value(&key, &value, &origin)?;
-                remarks.extend(altered_secret(&key, &value, &read, &origin));
-                assignments.insert(key, (read, origin));
+                // Compose and other tools pass a variable that is not set as an empty one.
+                if !read.is_empty() {
+                    remarks.extend(altered_secret(&key, &value, &read, &origin));
+                    assignments.insert(key, (read, origin));
+                }
             } else if name == logging::FILTER_VARIABLE {
                 // Logging takes it from the environment when it starts; what it would refuse is
                 // refused here.
@@ -254,6 +267,8 @@ impl Config {
                     key: "log_level".to_owned(),
                     problem,
                 })?;
+            } else if !value.is_empty() && mistakes::is_meant_as_key(&key) {
+                return Err(mistakes::unknown_key(&key, origin, [].into_iter()));
             } else {
                 ignored.push(name);
             }
@@ -272,6 +287,11 @@ impl Config {
                 return Err(ConfigError::Duplicate { origin, key, first: first.clone() });
             }
             let read = read_value(&key, &value, &origin)?;
+            let is_set_below = assignments.get(&key).is_some_and(|(below, _)| !below.is_empty());
+            if read.is_empty() && is_set_below && is_protection(&key) {
+                let problem = "an empty value would remove this protection; remove the key where it is set";
+                return Err(ConfigError::Value { origin, key, problem: problem.to_owned() });
+            }
             remarks.extend(altered_secret(&key, &value, &read, &origin));
             given.insert(key, (read, origin));
         }
@@ -306,6 +326,7 @@ impl Config {
             };
             return Err(ConfigError::Value { origin: assignments[&key].1.clone(), key, problem });
         }
+        settings.names_protected_mode = assignments.contains_key("protected_mode");
         settings.zones = zones;
         settings.witnesses = witnesses;
         let wants_no_limit = settings.max_memory == 0 && assignments.contains_key("max_memory");
@@ -363,7 +384,13 @@ fn read_file(path: &Path) -> Result<String, ConfigError> {
 
 /// What a value means that was written in a file, a variable or a flag.
 fn read_value(key: &str, value: &str, origin: &Origin) -> Result<String, ConfigError> {
-    written::read(value).map_err(|problem| {
+    let loses_its_end = match origin {
+        // In a file, `# ` begins a comment beyond doubt, and so does a `#` after a value.
+        Origin::File { .. } => written::is_glued_comment(value),
+        _ => written::has_unquoted_comment(value),
+    };
+    let read = if is_secret(key) && loses_its_end { Err(String::new()) } else { written::read(value) };
+    read.map_err(|problem| {
         // The problem quotes the value.
         let hidden = || {
             let other = file_key(key).map(|file| format!("; or use {file}")).unwrap_or_default();
@@ -384,5 +411,5 @@ fn file_key(key: &str) -> Option<String> {
 fn altered_secret(key: &str, given: &str, read: &str, origin: &Origin) -> Option<String> {
     let file = file_key(key)?;
     (is_secret(key) && given != read)
-        .then(|| format!("{origin}: quotes, a comment or blanks are no part of the {key}; {file} keeps them"))
+        .then(|| format!("{origin}: quotes or blanks are no part of the {key}; {file} keeps them"))
 }

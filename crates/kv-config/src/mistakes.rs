@@ -16,6 +16,14 @@ pub(crate) fn unknown_key<'a>(
     })
 }
 
+/// Returns whether the name of an environment variable, without its prefix, is a mistake for a key.
+/// Kubernetes sets variables such as `KVSERVER_PORT` and `KVSERVER_HEADLESS_SERVICE_HOST`.
+pub(crate) fn is_meant_as_key(name: &str) -> bool {
+    let is_of_service = name.split('_').any(|word| matches!(word, "service" | "port"));
+    let is_misspelt = settings::KEYS.iter().any(|key| distance(name, key.name) * 6 <= key.name.len().min(12));
+    !is_of_service && (is_misspelt || name.contains("pass") || name.contains("secret"))
+}
+
 /// Returns the error for a line that is not `key=value`. `lines` are those that follow it.
 pub(crate) fn bad_line<'a>(line: &str, origin: Origin, lines: impl Iterator<Item = &'a str>) -> ConfigError {
     let word = first_word(line);

@@ -66,6 +66,8 @@ macro_rules! settings {
             pub zones: BTreeMap<u64, String>,
             /// The nodes that have `nodeNwitness=on`.
             pub witnesses: BTreeSet<u64>,
+            /// Whether the configuration sets `protected_mode`, instead of leaving it at its default.
+            pub names_protected_mode: bool,
         }
 
         /// All keys but those of nodes, in the order of the reference.
@@ -80,6 +82,7 @@ macro_rules! settings {
                     advertised: BTreeMap::new(),
                     zones: BTreeMap::new(),
                     witnesses: BTreeSet::new(),
+                    names_protected_mode: false,
                 }
             }
         }
@@ -119,7 +122,7 @@ settings! {
     unsafe_no_sync: bool = "off", "on or off", switch,
         "Confirms that sync=none is meant.";
     rpc_plaintext: Plaintext = "loopback", "loopback or anywhere", choice,
-        "Where the peer port may listen without TLS. An address other than loopback needs rpc_plaintext=anywhere. Without cluster_secret, any machine that reaches the port then can read and write all data.";
+        "Where the peer port may listen without TLS. An address other than loopback needs rpc_plaintext=anywhere.";
     tls_cert: Option<PathBuf> = "", "file, none without TLS", file,
         "The certificate chain of this node, in PEM form. Relative to the working directory, as all files. With it all listeners of the node accept TLS only. Needs tls_key and tls_ca. Nodes use it as a server and as a client certificate. The nodes of a cluster change to TLS together. Renewed files are used within a minute, without a restart.";
     tls_key: Option<PathBuf> = "", "file", file,
@@ -131,17 +134,17 @@ settings! {
     tls_name: Option<String> = "", "host name", optional,
         "The name that the certificates of all nodes contain. Without it, the certificate of each node must contain the IP address at which others reach it.";
     tls_clients: TlsClients = "nodes", "nodes, all or none", choice,
-        "Who must present a client certificate (mutual TLS). With nodes these are the other nodes and kvctl, with all also Redis and HTTP clients. With none any machine that reaches the ports can read and write all data.";
+        "Who must present a client certificate (mutual TLS). With nodes these are the other nodes and kvctl, with all also Redis and HTTP clients.";
     password: Password = "", "text", Password::read,
-        "Redis clients must give this password, with AUTH or in their URL. It belongs to the user default. Equal on all nodes. Other users of the machine may see the environment and the flags of a program, so password_file is the better place.", equal in Store;
+        "Every port then needs a login: Redis clients give this password with AUTH or in their URL. Nodes on several machines also need cluster_secret. It belongs to the user default. Equal on all nodes. Other users of the machine may see the environment and the flags of a program, so password_file is the better place.", equal in Store;
     password_file: Option<PathBuf> = "", "file", file,
-        "A file whose first line is the password, as it stands: quotes, # and $ belong to it. It is read when the node starts, and when SIGHUP reloads its settings.";
+        "A file whose first line is the password, as it stands: quotes, # and $ belong to it. The node reads it every second.";
     cluster_secret: ClusterSecret = "", "text, or up to four separated by commas", ClusterSecret::read,
         "Requires authentication on the peer port. Nodes prove the secret to each other without sending it, kvctl with this file is an administrator, and other clients log in as users. Equal on all nodes, and at least 16 random characters. To turn it on node by node, restart each with NEW,none and then with NEW. To rotate it, restart each with OLD,NEW and then with NEW.", equal in Store;
     cluster_secret_file: Option<PathBuf> = "", "file", file,
         "A file with the cluster secret; one a line if there are several. It is read when the node starts.";
-    protected_mode: bool = "off", "on or off", switch,
-        "Whether a node without a password refuses Redis clients of other machines. The files that kvserver writes set it to on.";
+    protected_mode: bool = "on", "on or off", switch,
+        "Whether all ports refuse other machines while the user default needs no password. A client certificate or the cluster secret admits them, and /livez and /readyz answer them. A node that refuses them is ready only if this key is set.";
     resp_addresses: BindAddresses = "", "IP addresses, separated by blanks", str::parse,
         "Further addresses at which this node listens for Redis clients, on the port of nodeNresp. An address with - before it is skipped if the machine does not have it.";
     unix_socket: Option<PathBuf> = "", "file, none for no socket", file,
@@ -515,11 +518,10 @@ fn conf_file(nodes: usize, has_secret: bool) -> String {
             line.push(' ');
             line.push_str(word);
         }
-        // New files are safe from the start; files without the key are those of 0.1.0.
         // Other keys are comments, so that they can be added, and follow the defaults of later
         // releases.
         let (mark, value) = match key.name {
-            "protected_mode" | "strict_ports" => ("", "on".to_owned()),
+            "strict_ports" => ("", "on".to_owned()),
             "sentinel_port_offset" => ("", offset.to_string()),
             "replica_port_offset" => ("", (2 * offset).to_string()),
             "hello_server" => ("", "redis".to_owned()),

@@ -56,7 +56,7 @@ fn the_reference_lists_exactly_the_known_keys_with_their_defaults() {
         given.iter().map(|(key, (value, _))| (key.as_str(), value.as_str())).collect();
     // New files turn on what files of earlier releases do without.
     let value = |key: &Key| match key.name {
-        "protected_mode" | "strict_ports" => "on",
+        "strict_ports" => "on",
         "sentinel_port_offset" => "100",
         "replica_port_offset" => "200",
         "hello_server" => "redis",
@@ -65,16 +65,14 @@ fn the_reference_lists_exactly_the_known_keys_with_their_defaults() {
     let mut known: Vec<(&str, &str)> = KEYS.iter().map(|key| (key.name, value(key))).collect();
     known.sort_unstable();
     assert_eq!(given, known);
-    let settings = parse(&format!("{NODES}protected_mode=on\n{NEW}")).unwrap().settings;
+    let settings = parse(&format!("{NODES}{NEW}")).unwrap().settings;
     assert_eq!(parse(&text).unwrap().settings, settings);
-    assert_eq!(parse(&uncommented).unwrap().settings, settings);
+    assert_eq!(parse(&uncommented).unwrap().settings, Settings { names_protected_mode: true, ..settings });
 }
 
 #[test]
 fn keys_can_be_added_to_a_reference() {
-    for Key { name, default, .. } in
-        KEYS.iter().filter(|key| key.name != "protected_mode" && !NEW.contains(&format!("{}=", key.name)))
-    {
+    for Key { name, default, .. } in KEYS.iter().filter(|key| !NEW.contains(&format!("{}=", key.name))) {
         parse(&format!("{}{name}={default}\n", reference())).unwrap();
     }
     // As 0.2.0 wrote it.
@@ -102,6 +100,38 @@ fn a_generated_password_is_kept_in_a_file_and_never_altered_in_silence() {
     }
     std::fs::write(&path, b"ab\xffcd").unwrap();
     assert!(settings.client_password().unwrap_err().to_string().ends_with("is not UTF-8 text"));
+}
+
+#[test]
+fn a_password_that_the_configuration_names_is_in_force_or_refused() {
+    let load = |lines: &str, environment: &[(&str, &str)], flags: &[(&str, &str)]| {
+        let loaded =
+            Config::parse(Path::new("t.conf"), &format!("{NODES}{lines}"), pairs(environment), pairs(flags));
+        loaded.map(|(config, _)| config.settings).map_err(|error| error.to_string())
+    };
+    for (key, value) in
+        [("password", "a"), ("password_file", "a"), ("cluster_secret", "a"), ("cluster_secret_file", "a")]
+    {
+        let line = format!("{key}={value}");
+        let variable = format!("KVSERVER_{}", key.to_uppercase());
+        for empty in ["", " ", "''", "\"\""] {
+            assert_eq!(load(&line, &[(&variable, empty)], &[]), load(&line, &[], &[]), "{key}");
+            assert!(load(&line, &[], &[(key, empty)]).unwrap_err().contains("would remove"), "{key}");
+        }
+    }
+    for line in ["password = #Xy7kq2", "cluster_secret= #Xy7kq2"] {
+        let error = load(line, &[], &[]).unwrap_err();
+        assert!(error.contains("single quotes") && !error.contains("Xy7"), "{error}");
+    }
+    assert!(!load("password=  # none yet", &[], &[]).unwrap().has_password());
+    for (line, password) in [("password=#a", "#a"), ("password=a # ours", "a"), ("password = '#a'", "#a")] {
+        assert_eq!(load(line, &[], &[]).unwrap().password.reveal(), Some(password));
+    }
+    assert!(load("", &[("KVSERVER_PASSWORD", "abc #def")], &[]).unwrap_err().contains("single quotes"));
+    for name in ["PASWORD", "PASSWORD_FLIE", "REQUIREPASS", "SECRET", "TLS_CLIENT", "ARCHIV"] {
+        let name = format!("KVSERVER_{name}");
+        assert!(load("", &[(&name, "a")], &[]).unwrap_err().contains(&name));
+    }
 }
 
 #[test]

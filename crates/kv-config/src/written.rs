@@ -37,6 +37,19 @@ pub(crate) fn read(written: &str) -> Result<String, String> {
     Ok(value)
 }
 
+/// Whether the text is only a comment that looks like a value, as in `password = #Xy7kq2`.
+pub(crate) fn is_glued_comment(written: &str) -> bool {
+    let comment =
+        written.trim_start_matches(is_blank).strip_prefix('#').filter(|_| written.starts_with(is_blank));
+    comment.is_some_and(|rest| rest.starts_with(|c| !is_blank(c)))
+}
+
+/// Whether `read` drops a comment from a text without quotes.
+pub(crate) fn has_unquoted_comment(written: &str) -> bool {
+    !written.trim_start_matches(is_blank).starts_with(is_quote)
+        && written.match_indices('#').any(|(at, _)| written[..at].ends_with(is_blank))
+}
+
 /// Writes a value so that `read` returns exactly it.
 pub fn quote(value: &str) -> String {
     match read(value) {

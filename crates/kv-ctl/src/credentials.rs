@@ -14,7 +14,9 @@ const PASSWORD_VARIABLE: &str = "KVCTL_PASSWORD";
 const SECRET_FILE_VARIABLE: &str = "KVCTL_SECRET_FILE";
 
 #[derive(Args)]
-#[command(next_help_heading = "Login to nodes with a cluster secret (overrides the configuration file)")]
+#[command(
+    next_help_heading = "Login to nodes with a password or a cluster secret (overrides the configuration file)"
+)]
 pub(crate) struct LoginArguments {
     /// Log in as this user of ACL SETUSER, with its permissions. The password comes from
     /// --password-file, KVCTL_PASSWORD, or the terminal [env: KVCTL_USER]
@@ -30,7 +32,8 @@ pub(crate) struct LoginArguments {
 
 impl LoginArguments {
     /// Returns the first of: the flags, the user of the environment, the secret of the conf file,
-    /// that of the environment, and `default` with the password of the environment.
+    /// that of the environment, `default` with the password of the environment, the secret beside
+    /// the data directories, and `default` with the password of the conf file.
     ///
     /// # Errors
     /// A file cannot be read, or a user has no password.
@@ -48,15 +51,15 @@ impl LoginArguments {
         }
         let user = self.user.clone().or_else(|| variable(USER_VARIABLE));
         if user.is_none() && self.password_file.is_none() {
-            let secret = config.map(|config| config.settings.read_cluster_secret()).transpose();
-            if let Some(secret) = secret.map_err(unreadable)?.filter(|secret| !secret.reveal().is_empty()) {
-                return Ok(Credentials::Secret(secret));
+            if let Some(config) = config.filter(|config| config.settings.has_cluster_secret()) {
+                return config.settings.credentials().map_err(unreadable);
             }
             if let Some(path) = variable(SECRET_FILE_VARIABLE) {
                 return from_file(Path::new(&path));
             }
             if variable(PASSWORD_VARIABLE).is_none() {
-                return Ok(Credentials::None);
+                let credentials = config.map(|config| config.settings.credentials()).transpose();
+                return Ok(credentials.map_err(unreadable)?.unwrap_or_default());
             }
         }
         let name = user.unwrap_or_else(|| "default".to_owned());

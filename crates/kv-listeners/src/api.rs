@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kv_config::Settings;
-use kv_node::auth::users::Admission;
+use kv_node::auth::users::Auth;
 use kv_node::changes::ChangeFeed;
 use kv_node::forward::reads::LocalReads;
 use kv_node::group::cross_slot::CrossSlotCounters;
@@ -178,9 +178,8 @@ pub trait Cluster {
 
     fn cross_slot(&self) -> &CrossSlotCounters;
 
-    /// Whether a browser with this name and password may see the dashboard. It may wait for the
-    /// leader.
-    fn admit_browser(&self, login: Option<(&[u8], &[u8])>) -> Admission;
+    /// The secrets of the node, and its rules for callers without a login.
+    fn auth(&self) -> &Auth;
 
     /// The [verdict](kv_node::verdict) on the whole store. Waits for the members of all shards.
     fn verdict(&self) -> serde_json::Value;

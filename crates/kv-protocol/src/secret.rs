@@ -1,7 +1,8 @@
 //! The cluster secret, which locks the peer port. No output shows it.
 //!
 //! A node may have several secrets, and `none` beside them. So the nodes of a cluster can go from
-//! one secret to another, or from none to one, and have one in common at each step.
+//! one secret to another, or from none to one, and have one in common at each step. `none` admits
+//! callers without a login only while the user `default` needs no password.
 
 use std::fmt;
 use std::io;
@@ -75,18 +76,19 @@ impl ClusterSecret {
         !self.secrets.is_empty() && !self.has_none
     }
 
-    /// Returns what is unsafe about it, for a node whose Redis clients need a password or not.
+    /// Returns these secrets and the `further` ones. With `is_required`, the other side of a
+    /// connection must prove one of them.
     #[doc(hidden)]
-    pub fn warning(&self, has_password: bool) -> Option<&'static str> {
-        if self.secrets.is_empty() {
-            has_password.then_some(
-                "the password does not protect the peer port: kvctl reads, writes and changes members without it, \
-                 also from this machine. Set cluster_secret or cluster_secret_file",
-            )
-        } else if self.has_none {
-            Some(
-                "the peer port is not locked yet: remove none from cluster_secret when all nodes have the secret",
-            )
+    #[must_use]
+    pub fn with(&self, further: &ClusterSecret, is_required: bool) -> ClusterSecret {
+        ClusterSecret { secrets: [&self.secrets[..], &further.secrets].concat(), has_none: !is_required }
+    }
+
+    /// Returns what is unsafe about the secrets.
+    #[doc(hidden)]
+    pub fn warning(&self) -> Option<&'static str> {
+        if self.has_none && !self.secrets.is_empty() {
+            Some("the cluster secret is not required yet: remove none from it when all nodes have the secret")
         } else {
             let is_short = self.secrets.iter().any(|secret| secret.len() < SHORTEST);
             is_short.then_some("cluster_secret is easy to guess: use at least 16 random characters")

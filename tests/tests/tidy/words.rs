@@ -27,7 +27,7 @@ const NAMES: &[(&str, &str)] = &[
     ("Caches", "TrackingTable"), ("Elsewhere", "Redirect"), ("Failure", "an error named by its source"),
     ("Feed", "PushQueue"), ("Findings", "CheckResult"), ("Front", "Listener"), ("Holding", "SlotEpoch"),
     ("Hop", "ForwardTarget"), ("Introduction", "NodeInfo"), ("Leases", "Registrations"),
-    ("Notice", "ApplyEvent"), ("Openings", "Exposure"), ("Place", "Address, Position"),
+    ("Notice", "ApplyEvent"), ("Place", "Address, Position"),
     ("Presence", "BlockedClients"), ("Terms", "Options"), ("Trouble", "NotExecuted"),
     ("hand_over", "transfer_leadership"), ("is_guess", "is_speculative"), ("notice", "event"),
     ("notices", "events"), ("place", "address, index"), ("places", "addresses, indices"),

@@ -24,7 +24,7 @@ use clap::{Parser, ValueEnum};
 use fiber_rpc::tls::ClientTls;
 use fiber_runtime::sync::WaitGroup;
 use fiber_runtime::{Runtime, stacks, time};
-use kv_client::{Clerk, ClerkConfig};
+use kv_client::{Clerk, ClerkConfig, Credentials};
 use kv_config::Config;
 use moon_bench::conditions::Conditions;
 use moon_bench::failure::exit_code;
@@ -125,8 +125,9 @@ fn run_all() -> Result<(), Box<dyn Error>> {
     stacks::check_room((arguments.fibers + arguments.threads * STACKS_PER_THREAD) as usize)
         .map_err(|error| format!("{} fibers do not fit: {error}", arguments.fibers))?;
     let (json, tls) = (arguments.json, config.client_tls()?);
-    let report =
-        runtime.block_on(move || run(arguments, endpoints, &http, tls).map_err(|error| error.to_string()))?;
+    let credentials = config.settings.credentials()?;
+    let run = move || run(arguments, endpoints, &http, tls, credentials).map_err(|error| error.to_string());
+    let report = runtime.block_on(run)?;
     runtime.stop(Duration::from_secs(1));
     if json {
         println!("{}", serde_json::to_string_pretty(&report)?);
@@ -144,6 +145,7 @@ fn run(
     endpoints: Vec<SocketAddr>,
     http: &[SocketAddr],
     tls: Option<ClientTls>,
+    credentials: Credentials,
 ) -> Result<Report, Box<dyn Error>> {
     let conditions = Conditions::now();
     let timeout = Duration::from_secs_f64(arguments.timeout);
@@ -153,7 +155,7 @@ fn run(
         attempt_timeout: ClerkConfig::default().attempt_timeout.min(timeout),
         ..ClerkConfig::default()
     };
-    let clerk = Clerk::with_tls(endpoints, config, tls)?;
+    let clerk = Clerk::with_credentials(endpoints, config, tls, credentials)?;
     let arguments = Arc::new(arguments);
     let progress = Arc::new(Progress::default());
 

@@ -70,18 +70,6 @@ const OWN_KEYS: [&str; 15] = [
     "unix_socket_mode",
 ];
 
-/// The defaults that depend on where the program runs.
-#[derive(Clone, Copy)]
-pub struct Defaults {
-    pub is_protected: bool,
-}
-
-impl Default for Defaults {
-    fn default() -> Defaults {
-        Defaults { is_protected: true }
-    }
-}
-
 pub struct Plan {
     /// The keys of the conf file, with their values as they are written there.
     keys: BTreeMap<String, String>,
@@ -128,8 +116,6 @@ pub struct Plan {
 pub struct Notes {
     pub ignored: Vec<String>,
     pub disables_append_only: bool,
-    /// Protected mode is off, and `default` has no password.
-    pub is_open: bool,
 }
 
 impl Plan {
@@ -137,7 +123,7 @@ impl Plan {
     ///
     /// # Errors
     /// One line for each directive that is unknown, refused or wrong.
-    pub fn new(directives: &[Directive], defaults: Defaults) -> Result<Plan, String> {
+    pub fn new(directives: &[Directive]) -> Result<Plan, String> {
         let mut plan = Plan {
             keys: BTreeMap::new(),
             origins: BTreeMap::new(),
@@ -170,7 +156,7 @@ impl Plan {
         plan.set("hello_server", "redis");
         plan.set("strict_ports", "on");
         plan.set("log_file", "/dev/stdout");
-        plan.set("protected_mode", if defaults.is_protected { "on" } else { "off" });
+        plan.set("protected_mode", "on");
         let problems: Vec<String> = directives.iter().filter_map(|it| plan.apply(it).err()).collect();
         if !problems.is_empty() {
             return Err(problems.join("\n"));
@@ -375,11 +361,9 @@ impl Plan {
     }
 
     pub fn notes(&self) -> Notes {
-        let is_protected = self.keys["protected_mode"] != "off";
         Notes {
             ignored: self.ignored.iter().cloned().collect(),
             disables_append_only: self.disables_append_only,
-            is_open: !is_protected && !self.has_password() && !self.users.contains_key(&b"default"[..]),
         }
     }
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::syntax::tests::read;
 
 fn plan(text: &str) -> Result<Plan, String> {
-    let mut plan = Plan::new(&read(&[("f", text.as_bytes())], &["f"])?, Defaults::default())?;
+    let mut plan = Plan::new(&read(&[("f", text.as_bytes())], &["f"])?)?;
     plan.choose_ports(|port| port.unwrap_or(1));
     plan.config().map(|_| plan)
 }

@@ -52,7 +52,7 @@ impl Guard {
     }
 
     pub(super) fn check(&self, node: &NodeApi, login: Option<&Credentials>, peer: SocketAddr) -> Admission {
-        let admission = node.admit_browser(login.map(|it| (&it.name[..], &it.password[..])));
+        let admission = node.auth().admit_browser(login.map(|it| (&it.name[..], &it.password[..])));
         if admission == Admission::Refused && login.is_some() {
             self.wrong_passwords.increment();
             if self.log.admits() {

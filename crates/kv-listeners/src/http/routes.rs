@@ -40,6 +40,9 @@ const PAGES: &[(&str, Page)] = &[
 /// The pages that need a login if the store has a password. Scripts and probes read the others.
 const GUARDED: &[&str] = &["/", "/overview", "/history"];
 
+/// The pages that other machines get in protected mode, too.
+const PROBES: &[&str] = &["/livez", "/readyz"];
+
 /// The pages that need the users or the map of the shards, which a witness does not have.
 const NEED_DATA: &[&str] = &["/", "/overview", "/history", "/verdict", "/shards"];
 
@@ -60,6 +63,11 @@ impl Pages {
     /// The answer to a request.
     pub(super) fn answer(&self, request: &Request, peer: SocketAddr) -> Response {
         let path = &*request.path;
+        if !PROBES.contains(&path)
+            && let Err(reason) = self.node.auth().admit_to_http(peer.ip())
+        {
+            return Response::text(403, reason);
+        }
         if NEED_DATA.contains(&path) && self.node.is_witness() {
             return Response::text(404, "this node is a witness: a data node has this page");
         }

@@ -445,7 +445,14 @@ impl Access {
         edit: impl Fn(&Directory) -> Result<(Option<Directory>, T), String>,
     ) -> Result<(Arc<Directory>, T), Error> {
         let run = |program| self.node.run_one(program, deadline);
+        let auth = self.node.auth();
+        let edit = |users: &Directory| {
+            let (changed, result) = edit(users)?;
+            changed.iter().try_for_each(|changed| auth.check_users(changed))?;
+            Ok((changed, result))
+        };
         let (users, result) = record::change(run, &self.conf_password(), Some(&self.users()), edit)?;
+        auth.note_users(&users);
         self.note_users(&users);
         Ok((users, result))
     }

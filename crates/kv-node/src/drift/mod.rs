@@ -127,7 +127,7 @@ impl DriftCheck {
     }
 
     fn own_settings(&self) -> Vec<SharedSetting> {
-        self.config.settings.shared(&self.auth.conf_password(), self.auth.cluster_secret())
+        self.config.settings.shared(&self.auth.conf_password(), self.auth.configured_secret())
     }
 
     /// Returns when the node stops.

@@ -117,6 +117,11 @@ impl Peers {
         self.pool.remove_target(target);
     }
 
+    /// Returns a new channel to `address`, which does not log in.
+    pub(crate) fn channel_without_login(&self, address: &str) -> Option<Channel> {
+        Some(Channel::to(target_at(address)?, self.channels.clone()))
+    }
+
     /// Returns a pool whose connections nothing else uses.
     pub(crate) fn private_pool(&self) -> Pool {
         Pool::new(PoolConfig { channel: self.channels.clone(), ..PoolConfig::default() })

@@ -17,9 +17,6 @@ pub struct Inquiry {
     pub map_after: Option<Rank>,
     /// Set by a leader, so that its shard is found at new addresses.
     pub caller: Option<Visitor>,
-    /// Asks for the HMAC of this with the password of the configuration file. After 0.5.0, a node
-    /// with an open peer port does not answer that.
-    pub nonce: Option<[u8; 32]>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -48,7 +45,6 @@ pub struct Testimony {
     pub visitors: Vec<Visitor>,
     /// What the last audit has found.
     pub(crate) breaches: Vec<Breach>,
-    pub password_proof: Option<Vec<u8>>,
 }
 
 impl Testimony {

@@ -20,7 +20,6 @@ use kv_protocol::slots::{
 use raft_core::replica::Replica;
 
 use super::corrections::Corrector;
-use crate::auth::users::Auth;
 use crate::group::Group;
 use crate::peers::connections::Peers;
 use crate::peers::owners::{Inquiry, Testimony, Visitor, inquire};
@@ -49,7 +48,6 @@ pub struct Inquiries {
     peers: Arc<Peers>,
     group: Arc<Group>,
     members: Arc<MemberView>,
-    auth: Arc<Auth>,
     corrector: Arc<Corrector>,
     /// The leaders that have called from an address that the map lacks, and when.
     visitors: Spin<BTreeMap<Visitor, Instant>>,
@@ -63,7 +61,6 @@ impl Inquiries {
         peers: &Arc<Peers>,
         group: &Arc<Group>,
         members: &Arc<MemberView>,
-        auth: &Arc<Auth>,
         corrector: &Arc<Corrector>,
     ) -> Arc<Inquiries> {
         Arc::new(Inquiries {
@@ -71,7 +68,6 @@ impl Inquiries {
             peers: Arc::clone(peers),
             group: Arc::clone(group),
             members: Arc::clone(members),
-            auth: Arc::clone(auth),
             corrector: Arc::clone(corrector),
             visitors: Spin::default(),
             breaches: Spin::default(),
@@ -128,7 +124,6 @@ impl Inquiries {
             (own.shard != FIRST_SHARD || map.recognises(own))
                 && inquiry.map_after.is_some_and(|it| map.rank() > it)
         };
-        let nonce = inquiry.nonce.filter(|_| self.auth.guards_peer_port());
         Testimony {
             own: routes.as_ref().map(|it| Ownership::clone(&it.own)),
             rank: routes.as_ref().map(|it| it.map.rank()).unwrap_or_default(),
@@ -145,7 +140,6 @@ impl Inquiries {
             map: routes.as_deref().filter(has_news).map(|it| Map::clone(&it.map)),
             breaches: self.breaches.lock(|all| all.clone()),
             visitors: self.recent_visitors().collect(),
-            password_proof: nonce.map(|nonce| self.auth.password_proof(&nonce)),
         }
     }
 

@@ -17,13 +17,14 @@
 //! A user sends its name and password instead, as with `AUTH` of Redis.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
-use fiber_rpc::{Code, Login, LoginCalls, Status};
+use fiber_rpc::{Channel, Code, Login, LoginCalls, Status};
 use prost::Message;
 use ring::hmac;
 
-use super::proto::{LogInRequest, LogInResponse, Nonce, ProveRequest, ProveResponse};
+use super::proto::{LogInRequest, Nonce, ProveRequest, ProveResponse};
 use crate::password::Password;
 use crate::secret::{ClusterSecret, random_bytes};
 use crate::throttle::Throttle;
@@ -31,11 +32,11 @@ use crate::throttle::Throttle;
 /// The full name of the service.
 pub const SERVICE: &str = "moon.kv.KvLogin";
 
-/// Who a clerk is to a cluster with a `cluster_secret`.
+/// Who a client is to a cluster with a password or a cluster secret.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub enum Credentials {
-    /// Nobody. Only nodes without a secret answer.
+    /// Nobody. Only nodes without a password and without a cluster secret answer.
     #[default]
     None,
     /// An administrator, who knows the secret of the nodes.
@@ -110,12 +111,7 @@ pub fn nonce(message: &Nonce) -> Result<[u8; 32], Status> {
     message.nonce[..].try_into().map_err(|_| Status::invalid_argument("a nonce has 32 bytes"))
 }
 
-fn call<R: Message + Default>(
-    calls: &mut LoginCalls<'_>,
-    method: &str,
-    request: &impl Message,
-) -> Result<R, Status> {
-    let reply = calls.call(SERVICE, method, request.encode_to_vec().into())?;
+fn decode<R: Message + Default>(reply: Bytes) -> Result<R, Status> {
     R::decode(reply).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
@@ -125,33 +121,49 @@ struct SecretLogin {
     log: Throttle,
 }
 
-impl SecretLogin {
-    /// Proves the secrets, and returns whether the server has proved one of them.
-    fn prove(&self, calls: &mut LoginCalls<'_>) -> Result<bool, Status> {
-        let client = random_bytes();
-        let server = match call(calls, "Challenge", &Nonce { nonce: Bytes::copy_from_slice(&client) }) {
-            // Before 0.3.0 nodes have no secrets.
-            Err(status) if status.code() == Code::UnknownService => return Ok(false),
-            server => nonce(&server?)?,
-        };
-        let transcript = Transcript { client, server, node: self.node };
-        let secrets = self.secret.reveal();
-        let proofs = secrets.iter().map(|secret| transcript.proof(Side::Client, secret)).collect();
-        let ProveResponse { proof } = call(calls, "Prove", &ProveRequest { node: self.node, proofs })?;
-        Ok(secrets.iter().any(|secret| transcript.is_proof(Side::Server, secret, &proof)))
+/// Proves the secrets with `call`, and returns whether the server has proved one of them.
+fn prove(
+    secret: &ClusterSecret,
+    node: Option<u64>,
+    mut call: impl FnMut(&'static str, Bytes) -> Result<Bytes, Status>,
+) -> Result<bool, Status> {
+    let client = random_bytes();
+    let challenge = Nonce { nonce: Bytes::copy_from_slice(&client) };
+    let server = nonce(&decode(call("Challenge", challenge.encode_to_vec().into())?)?)?;
+    let transcript = Transcript { client, server, node };
+    let secrets = secret.reveal();
+    let proofs = secrets.iter().map(|secret| transcript.proof(Side::Client, secret)).collect();
+    let ProveResponse { proof } =
+        decode(call("Prove", ProveRequest { node, proofs }.encode_to_vec().into())?)?;
+    Ok(secrets.iter().any(|secret| transcript.is_proof(Side::Server, secret, &proof)))
+}
+
+/// Returns whether the node at `channel`, which has no login, has one of the secrets. `None` if the
+/// node does not answer.
+pub fn has_secret(channel: &Channel, secret: &ClusterSecret, deadline: Instant) -> Option<bool> {
+    let call = |method: &'static str, request| {
+        let reply = channel.call(SERVICE, method, request, deadline);
+        reply.map_err(|error| {
+            error.status().cloned().unwrap_or_else(|| Status::new(Code::Unavailable, "no answer"))
+        })
+    };
+    match prove(secret, None, call) {
+        Ok(is_proved) => Some(is_proved),
+        Err(status) => (status.code() == Code::Unauthenticated).then_some(false),
     }
 }
 
 impl Login for SecretLogin {
     fn log_in(&self, calls: &mut LoginCalls<'_>) -> Result<(), Status> {
-        let refusal = match self.prove(calls) {
-            Ok(false) if self.secret.is_required() => Status::new(
-                Code::Unauthenticated,
-                "the node does not prove the cluster secret: it has none, or another",
-            ),
-            Err(status) if status.code() == Code::Unauthenticated => status,
-            result => return result.map(drop),
-        };
+        let refusal =
+            match prove(&self.secret, self.node, |method, request| calls.call(SERVICE, method, request)) {
+                Ok(false) if self.secret.is_required() => Status::new(
+                    Code::Unauthenticated,
+                    "the node does not prove the cluster secret: it has none, or another",
+                ),
+                Err(status) if status.code() == Code::Unauthenticated => status,
+                result => return result.map(drop),
+            };
         if self.node.is_some() && self.log.admits() {
             tracing::warn!(target: "kvserver::wire::login", reason = refusal.message(), "cannot log in at another node");
         }
@@ -167,11 +179,8 @@ struct UserLogin {
 impl Login for UserLogin {
     fn log_in(&self, calls: &mut LoginCalls<'_>) -> Result<(), Status> {
         let password = Bytes::copy_from_slice(self.password.reveal().unwrap_or_default().as_bytes());
-        match call(calls, "LogIn", &LogInRequest { user: self.name.clone().into(), password }) {
-            // Before 0.3.0 nodes ask for nothing.
-            Err(status) if status.code() == Code::UnknownService => Ok(()),
-            result => result.map(|LogInResponse {}| ()),
-        }
+        let request = LogInRequest { user: self.name.clone().into(), password };
+        calls.call(SERVICE, "LogIn", request.encode_to_vec().into()).map(drop)
     }
 }
 

@@ -101,7 +101,11 @@ impl Entry {
         let count = take_count(rest, MAX_RULES)?;
         let rules = (0..count).map(|_| take_bytes(rest, "rule", MAX_RULE_BYTES));
         let user = User::restore(since, follows_conf, &rules.collect::<Result<Vec<_>, _>>()?, conf);
-        let user = user.map_err(|_| DecodeError::Tag { what: "rule", tag: 0 })?;
+        let mut user = user.map_err(|_| DecodeError::Tag { what: "rule", tag: 0 })?;
+        // A configuration with a password never gives an open node, whatever is stored.
+        if name == DEFAULT && conf.is_some() && user.takes_any_password() {
+            user.follow_conf(conf);
+        }
         Ok(Entry { name, user: Arc::new(user), stored: start[..start.len() - rest.len()].to_vec() })
     }
 }
@@ -149,7 +153,7 @@ impl Directory {
             let name = take_bytes(&mut { rest }, "name", MAX_RULE_BYTES)?;
             known = &known[known.iter().take_while(|entry| &entry.name[..] < name).count()..];
             // The password of the conf file may have changed.
-            let is_next = |entry: &Entry| !entry.user.follows_conf && rest.starts_with(&entry.stored);
+            let is_next = |entry: &Entry| entry.name != DEFAULT && rest.starts_with(&entry.stored);
             if let [entry, others @ ..] = known
                 && is_next(entry)
             {
@@ -247,6 +251,15 @@ impl Directory {
     pub(crate) fn unlock(&self, now: Duration) -> Directory {
         let mut directory = self.next(now);
         directory.insert(Arc::new(Entry::new(DEFAULT, User::initial(None))));
+        directory
+    }
+
+    /// The users after `default` has got the password of the conf file in place of its own.
+    pub fn following_conf(&self, now: Duration) -> Directory {
+        let mut user = User::clone(self.default_user());
+        user.follow_conf(None);
+        let mut directory = self.next(now);
+        directory.insert(Arc::new(Entry::new(DEFAULT, user)));
         directory
     }
 

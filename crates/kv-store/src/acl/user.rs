@@ -161,7 +161,12 @@ impl User {
         user
     }
 
-    fn follow_conf(&mut self, conf: Option<&str>) {
+    /// Whether its password is that of the conf file.
+    pub fn follows_conf(&self) -> bool {
+        self.follows_conf
+    }
+
+    pub(super) fn follow_conf(&mut self, conf: Option<&str>) {
         self.follows_conf = true;
         self.takes_any_password = conf.is_none();
         self.passwords = conf.iter().map(|password| hash(password.as_bytes())).collect();

@@ -14,7 +14,7 @@ use kv_admin::settings::StoredSettings;
 use kv_config::{Config, Settings};
 use kv_listeners::api::{Administer, Cluster, Run, Serve, Status};
 use kv_listeners::resp::lifecycle::Lifecycle;
-use kv_node::auth::users::{Admission, Auth};
+use kv_node::auth::users::Auth;
 use kv_node::changes::ChangeFeed;
 use kv_node::forward::barrier::ReadBarrier;
 use kv_node::forward::clients::Clients;
@@ -130,7 +130,7 @@ impl Status for Api {
     }
 
     fn warnings(&self) -> Vec<String> {
-        self.auth.peer_port_warning().into_iter().map(str::to_owned).collect()
+        self.auth.configured_secret().warning().into_iter().map(str::to_owned).collect()
     }
 
     fn failing_jobs(&self) -> BTreeMap<&'static str, String> {
@@ -170,7 +170,11 @@ impl Status for Api {
         if self.group.is_draining() {
             return Err("node is stopping".to_owned());
         }
+        self.auth.check_lockout()?;
         self.reporter.readiness()?;
+        if self.auth.has_new_password() {
+            return Err("the changed password of the configuration is not in force yet".to_owned());
+        }
         if self.lifecycle.is_loading() {
             Err("loading: it imports the files of Redis".to_owned())
         } else {
@@ -281,8 +285,8 @@ impl Cluster for Api {
         &self.cross_slot
     }
 
-    fn admit_browser(&self, login: Option<(&[u8], &[u8])>) -> Admission {
-        self.auth.admit_browser(login)
+    fn auth(&self) -> &Auth {
+        &self.auth
     }
 
     fn verdict(&self) -> serde_json::Value {

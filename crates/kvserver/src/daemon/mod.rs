@@ -64,7 +64,8 @@ use kv_listeners::api::NodeApi;
 use kv_listeners::resp::lifecycle::Lifecycle;
 use kv_listeners::resp::rdb_file::RdbFile;
 use kv_node::auth::certificates::Certificates;
-use kv_node::auth::users::{Auth, Exposure, load_password, load_secret};
+use kv_node::auth::credentials::NodeCredentials;
+use kv_node::auth::users::Auth;
 use kv_node::changes::{ChangeFeed, ChangeSource};
 use kv_node::drift::DriftCheck;
 use kv_node::error::{NodeError, no_traces};
@@ -180,12 +181,10 @@ impl Node {
         tls: Option<NodeTls>,
     ) -> Result<Node, NodeError> {
         let settings = &config.settings;
-        let secret = load_secret(settings)?;
+        let credentials = NodeCredentials::load(&config, id, &volume, options.is_redis_server)?;
         let is_witness = config.is_witness(id.0);
         let (backups, archive) = if is_witness { (None, None) } else { open_buckets(settings)? };
         let sharing = Sharing::new(archive.clone());
-        let exposure =
-            Exposure::new(settings, load_password(settings)?, secret.clone(), addresses.rpc, addresses.resp);
         let metrics = Arc::new(Registry::new());
         let traces = Traces::start(settings, id.0, &metrics).map_err(no_traces)?;
         let clerk_metrics = Arc::new(ClerkMetrics::new(&metrics));
@@ -197,7 +196,7 @@ impl Node {
         let path = directory::path(&settings.data, id);
         let roster = Arc::new(Roster::new(host::conf(&config, id, options), path, Arc::new(volume.clone())));
         let space = Arc::new(Space::new(volume));
-        let peers = Peers::new(id, &config, tls.as_ref(), secret, traces);
+        let peers = Peers::new(id, &config, tls.as_ref(), credentials.secret.clone(), traces);
         let environment = Environment {
             id,
             transport: Arc::clone(peers.transport()),
@@ -239,7 +238,7 @@ impl Node {
         let gatherer = Gatherer::new(&group, &dispatcher);
         let shards = Shards::new(&group, Arc::new(gatherer));
         let clerks = ClerkRouter::new(&config, &group, &shards, &forwarder, &dispatcher);
-        let auth = Auth::new(&group, &dispatcher, exposure);
+        let auth = Auth::new(&config, addresses, credentials, &peers, &group, &members, &dispatcher);
         let certificates = Certificates::new(tls, &config, id.0)?;
 
         // The owners of slots.
@@ -256,7 +255,7 @@ impl Node {
             auth: Arc::clone(&auth),
         });
         let corrector = Corrector::new(&config, &peers, &group, &shards);
-        let inquiries = Inquiries::new(&config, &peers, &group, &members, &auth, &corrector);
+        let inquiries = Inquiries::new(&config, &peers, &group, &members, &corrector);
         let auditor = Auditor::new(&group, &shards, &corrector, &inquiries);
         let resharder = Arc::new(Resharder {
             peers: Arc::clone(&peers),
@@ -456,6 +455,7 @@ impl Node {
         self.detector.start();
         self.in_flight.start();
         self.job_watch.start();
+        self.auth.start();
         self.drift.start();
         self.storage_check.start();
         self.backups.iter().for_each(Backups::start);

@@ -1,5 +1,6 @@
 //! The process of a node: its logging, signals and runtime.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use fiber_runtime::sync::channel::Sender;
 use fiber_runtime::{FiberBuilder, Runtime};
 use kv_config::{Config, LogFormat, Settings};
 use kv_node::auth::certificates::check_certificates;
-use kv_node::auth::users::{load_password, load_secret};
+use kv_node::auth::credentials;
 use kv_node::error::{NodeError, no_traces};
 use kv_node::storage::directory;
 use kv_node::storage::volume::Volume;
@@ -34,26 +35,48 @@ use crate::uploads::buckets::open_buckets;
 /// Exit status after a second signal, as shells show an interrupted program.
 const INTERRUPTED: i32 = 130;
 
+/// What a cluster with a password and without a required cluster secret needs before its upgrade.
+const UPGRADE_STEPS: &str = "the peer port needs a login, also from kvctl and Rust clients. Nodes of 0.6.0 log in \
+    only with a cluster secret: before a rolling upgrade, restart each of them with cluster_secret=SECRET,none. \
+    See docs/operate/upgrading.md";
+
 /// Refuses what a start of the configuration's nodes would refuse before it opens anything.
 ///
 /// # Errors
 /// The error of the first such node.
 pub fn check(config: &Config) -> Result<(), NodeError> {
     check_certificates(config)?;
-    load_password(&config.settings)?;
-    load_secret(&config.settings)?;
+    credentials::read(config)?;
     open_buckets(&config.settings)?;
     Traces::check(&config.settings).map_err(no_traces)?;
     config.nodes.keys().try_for_each(|id| directory::check(&config.settings.data, NodeId(*id)))
 }
 
-/// Returns what is unsafe about a configuration that [`check`] accepts.
+/// Returns what is unsafe about a configuration that [`check`] accepts, and whom its nodes refuse.
 ///
 /// # Errors
 /// The password or the cluster secret cannot be read.
 pub fn warnings(config: &Config) -> Result<Vec<String>, NodeError> {
-    let has_password = load_password(&config.settings)?.reveal().is_some();
-    Ok(load_secret(&config.settings)?.warning(has_password).into_iter().map(str::to_owned).collect())
+    let settings = &config.settings;
+    let (_, secret) = credentials::read(config)?;
+    let mut warnings = Vec::from_iter(secret.warning().map(str::to_owned));
+    let ports = BTreeSet::from_iter(config.nodes.keys().flat_map(|id| config.protected_ports(*id)));
+    if !settings.has_password() && !ports.is_empty() {
+        let ports = Vec::from_iter(ports).join(" and the ");
+        let readiness = if settings.names_protected_mode { "" } else { ", and the node is not ready" };
+        warnings.push(format!(
+            "until the user default has a password, other machines are refused at the {ports}{readiness}. Set \
+             password_file, or protected_mode=off if all who reach the nodes may read and write"
+        ));
+    }
+    // Without the secret of the machine, no node of this release has run here.
+    let has_run = |id: &u64| directory::path(&settings.data, NodeId(*id)).exists();
+    let may_have_password = settings.has_password() || config.nodes.keys().any(has_run);
+    if !secret.is_required() && may_have_password && !settings.machine_secret_file().exists() {
+        let condition = if settings.has_password() { "with" } else { "if the user default has" };
+        warnings.push(format!("{condition} a password, {UPGRADE_STEPS}"));
+    }
+    Ok(warnings)
 }
 
 /// Runs node `id` until a signal stops it. With `read`, SIGHUP reloads the settings.
@@ -127,6 +150,7 @@ pub(crate) fn run_process(
         auth: Arc::clone(&running.node.auth),
         certificates: Arc::clone(&running.node.certificates),
         resp: running.resp.as_ref().map(|(handle, _)| handle.clone()),
+        password_error: None,
     });
     let reload = reload.map(|reload| Arc::new(Mutex::new(reload)));
     let result = runtime.block_on(move || {
@@ -136,12 +160,7 @@ pub(crate) fn run_process(
         }
         manager::keep_notifying();
         if let Some(reload) = reload.clone() {
-            let follow = move || {
-                while hangups.recv().is_ok() {
-                    reload.lock().run();
-                }
-            };
-            FiberBuilder::new().name("reload").spawn(follow).detach();
+            FiberBuilder::new().name("reload").spawn(move || reload::serve(&reload, &hangups)).detach();
         }
         supervise(running, options, &stop, &stops, reload.as_deref())
     });

@@ -8,7 +8,6 @@ use fiber_runtime::{Runtime, time};
 use kv_client::Credentials;
 use kv_config::{Config, look_up};
 use kv_node::auth::certificates;
-use kv_node::auth::users::load_secret;
 use kv_node::error::NodeError;
 use kv_node::members::{self, Ask, Conf, Question, RecoverError, Recoverable, Survivor, Undone};
 use kv_node::peers::connections::{channel_config, target_at};
@@ -102,7 +101,9 @@ impl Recovery {
         let own = self.conf.id;
         let tls = certificates::load(&config, own.0).map_err(unable)?;
         let channel = channel_config(&config.settings, tls.as_ref());
-        let credentials = Credentials::Secret(load_secret(&config.settings).map_err(unable)?);
+        let credentials = config.settings.credentials();
+        let credentials = credentials
+            .map_err(|source| unable(NodeError::System { action: "read the cluster secret", source }))?;
         let check = self.directory.check(&self.conf);
         let inquire = move || check(asker(config, own, channel, credentials));
         let objection = match fiber_runtime::try_current() {

@@ -13,7 +13,6 @@ use kv_config::{Config, NodeTls, Settings, SyncMode};
 use kv_listeners::listener::Socket;
 use kv_listeners::{http, resp};
 use kv_node::auth::certificates;
-use kv_node::auth::users::load_password;
 use kv_node::drift::DriftService;
 use kv_node::error::NodeError;
 use kv_node::members::Agent;
@@ -30,6 +29,7 @@ use super::names::listen_addresses;
 use super::options::Options;
 use super::running::Running;
 use super::{Node, sockets};
+use crate::service::admission::PeerAdmission;
 use crate::service::archive::ArchiveService;
 use crate::service::clients::ClientsService;
 use crate::service::gate::Gate;
@@ -87,10 +87,13 @@ pub(super) fn start_on(
         false => Some(open_resp(sockets, &node, &settings, limits, tls.as_ref())?),
     };
 
-    if let Some(warning) = node.auth.peer_port_warning() {
+    if let Some(warning) = node.auth.configured_secret().warning() {
         tracing::warn!("{warning}");
-    } else if let Some(rpc) = node.auth.open_listeners().iter().find(|endpoint| endpoint.starts_with("rpc")) {
-        tracing::warn!("any client that reaches {rpc} can read and write: set cluster_secret, or tls_cert");
+    }
+    let protected = config.protected_ports(id.0);
+    if !settings.has_password() && !protected.is_empty() {
+        let ports = protected.join(" and the ");
+        tracing::info!("until the user default has a password, other machines are refused at the {ports}");
     }
     if settings.sync == SyncMode::None {
         tracing::warn!("sync=none: a power failure loses acknowledged writes");
@@ -153,8 +156,10 @@ fn open_rpc(
 ) -> Result<fiber_rpc::ServerHandle, NodeError> {
     let settings = &node.config.settings;
     let members = Arc::clone(&node.members);
+    let gate = Gate::new(Arc::clone(&node.auth), node.group.config.is_witness, &node.metrics);
     let mut rpc = Server::builder()
-        .interceptor(Gate::new(Arc::clone(&node.auth), node.group.config.is_witness, &node.metrics))
+        .admission(PeerAdmission { gate: gate.clone(), budget: Arc::clone(&node.group.store.budget) })
+        .interceptor(gate)
         .service(LoginService::new(Arc::clone(&node.auth)))
         .reflection(true)
         .diagnostics(node.peers.diagnostics().clone())
@@ -244,22 +249,12 @@ fn open_resp(
     };
 
     let port = sockets[0].local_addr().map_or(0, |address| address.port());
-    let demands_certificates = settings.demands_certificates(port);
-    let exposed = sockets.iter().flat_map(Socket::local_addr).find(|address| !address.ip().is_loopback());
     let server = resp::Server::on(sockets, config, Arc::clone(&node.api), &node.metrics)
         .map_err(|source| NodeError::System { action: "listen for Redis clients", source })?;
 
-    let password = load_password(settings)?;
-    // A certificate that every client must show is as good as a password.
-    let is_protected = settings.protected_mode && !demands_certificates;
-    if !is_protected
-        && password.reveal().is_none()
-        && let Some(address) = exposed
-        && !demands_certificates
-    {
-        tracing::warn!(%address, "any client that reaches the Redis port can read and write: set password_file");
-    }
-    let server = server.access(password, is_protected).traces(node.peers.traces().cloned());
+    let server = server
+        .access(node.auth.conf_password(), settings.protects_redis_port(port))
+        .traces(node.peers.traces().cloned());
     let server = server.monitors(Arc::clone(&node.monitors));
     let server = server.saving(Arc::clone(&node.lifecycle), node.rdb_file.clone());
     let only_tls = node.certificates.resp.as_ref().filter(|_| port == settings.resp_tls_port);

@@ -21,7 +21,7 @@ use kv_config::Config;
 use kv_drop_in::found::Found;
 use kv_drop_in::home::Home;
 use kv_drop_in::load::Start;
-use kv_drop_in::plan::{self, Defaults, Plan};
+use kv_drop_in::plan::{self, Plan};
 use kv_drop_in::process::{self, PidFile};
 use kv_drop_in::syntax::{self, Directive, Reader};
 use kv_node::storage::ledger::Ledger;
@@ -81,7 +81,7 @@ pub fn equal_conf(file: &Path) -> Option<String> {
 /// # Errors
 /// A setting is refused, or has a wrong value.
 pub fn check(directives: &[Directive]) -> Result<String, String> {
-    let mut plan = Plan::new(directives, Defaults::default())?;
+    let mut plan = Plan::new(directives)?;
     plan.choose_ports(|port| port.unwrap_or(plan::PEER_PORT));
     plan.config()?;
     Ok(plan.shown_conf())
@@ -98,7 +98,7 @@ fn run(words: &[Vec<u8>], is_valkey: bool) -> Result<ExitCode, String> {
     let mut reader = Reader::new(&syntax::RealFiles);
     let input = reader.command_line(words, io::stdin())?;
     let image_user = process::image_user()?;
-    let mut plan = Plan::new(&reader.finish(), Defaults { is_protected: image_user.is_none() })?;
+    let mut plan = Plan::new(&reader.finish())?;
     plan.read_acl_file()?;
     if plan.daemonizes && process::daemonize(&input)? {
         return Ok(ExitCode::SUCCESS);
@@ -126,7 +126,7 @@ fn run(words: &[Vec<u8>], is_valkey: bool) -> Result<ExitCode, String> {
     let notes = plan.notes();
     let start = Start { plan, config: config.clone(), found, append_only, pid_file: Arc::clone(&pid_file) };
     let loading = Loading {
-        announce: Box::new(move || announce(&notes, &warnings, image_user.is_some())),
+        announce: Box::new(move || announce(&notes, &warnings)),
         load: Box::new(move |node, lifecycle| {
             let _starting = starting;
             start.load(node, lifecycle)
@@ -140,7 +140,7 @@ fn run(words: &[Vec<u8>], is_valkey: bool) -> Result<ExitCode, String> {
     result.map(|()| ExitCode::SUCCESS).map_err(|error| error.to_string())
 }
 
-fn announce(notes: &plan::Notes, warnings: &[String], is_image: bool) {
+fn announce(notes: &plan::Notes, warnings: &[String]) {
     tracing::info!(
         "Moon {} runs as redis-server: one node, durable but not replicated",
         env!("CARGO_PKG_VERSION")
@@ -151,10 +151,5 @@ fn announce(notes: &plan::Notes, warnings: &[String], is_image: bool) {
     }
     if !notes.ignored.is_empty() {
         tracing::info!("these settings are ignored: {}", notes.ignored.join(", "));
-    }
-    if is_image && notes.is_open {
-        tracing::warn!(
-            "protected mode is off in this image: without --requirepass, other containers need no password"
-        );
     }
 }

@@ -4,7 +4,7 @@
 //!   the connection has         may call
 //!   proved the secret          everything
 //!   logged in as a user        the methods of FOR_USERS, with the rights of that user
-//!   shown nothing              KvLogin; everything if the node requires no secret
+//!   shown nothing              KvLogin; everything if `Auth::admit_stranger` allows it
 //! ```
 //!
 //! So a new method is for nodes and administrators only, until it gets a row in [`FOR_USERS`].
@@ -18,12 +18,12 @@ use fiber_runtime::time;
 use kv_archive::calls;
 use kv_node::auth::users::Auth;
 use kv_process::metrics::{Counter, Registry};
-use kv_protocol::command::{Call, Origin, Program};
+use kv_protocol::command::{Call, Error, Origin, Program};
 use kv_protocol::throttle::Throttle;
 use kv_protocol::wire::programs::ORIGIN;
 use kv_protocol::wire::{is_refusal, login};
-use kv_store::acl::Directory;
 use kv_store::acl::clerks::Rights;
+use kv_store::acl::{Directory, record};
 use kv_store::keyspace::USERS;
 use kv_store::redis;
 use kv_store::redis::audit::{self, Actor, Outcome};
@@ -85,19 +85,58 @@ pub(super) fn origin(cx: &CallContext) -> Option<Origin> {
     Origin::parse(str::from_utf8(cx.metadata().get(ORIGIN)?).ok()?)
 }
 
+/// Returns whether users may call a method of `service`.
+pub(super) fn is_for_users(service: &str) -> bool {
+    FOR_USERS.iter().any(|row| row.0 == service)
+}
+
 /// The first interceptor of the peer port. It counts and logs all refusals, also those of methods.
+#[derive(Clone)]
 pub(crate) struct Gate {
     auth: Arc<Auth>,
     is_witness: bool,
     refusals: Arc<Counter>,
-    log: Throttle,
+    log: Arc<Throttle>,
 }
 
 impl Gate {
     pub(crate) fn new(auth: Arc<Auth>, is_witness: bool, metrics: &Registry) -> Gate {
         let help = "Calls on the peer port that were refused for a missing login or permission.";
         let refusals = metrics.counter("kv_peer_port_refusals_total", help, &[]);
-        Gate { auth, is_witness, refusals, log: Throttle::default() }
+        Gate { auth, is_witness, refusals, log: Arc::default() }
+    }
+
+    /// Checks whether a connection has a valid login, or needs none.
+    pub(super) fn check_login(&self, cx: &CallContext) -> Result<(), Status> {
+        match identity(cx) {
+            None => admit_stranger(&self.auth, cx),
+            Some(Identity::Secret { .. }) => Ok(()),
+            Some(Identity::User(_)) if known_rights(&self.auth, cx).is_ok() => Ok(()),
+            // The user may be new, and this node may be behind.
+            Some(Identity::User(claim)) => {
+                let users = self.auth.users_for_login().map_err(cannot_check)?;
+                admit(&self.auth, cx, &users, claim).map(drop)
+            }
+        }
+    }
+
+    /// Counts and logs a refusal for a missing login or permission.
+    pub(super) fn note_refusal(&self, cx: &CallContext, service: &str, status: &Status) {
+        if !is_refusal(status) {
+            return;
+        }
+        self.refusals.increment();
+        if !self.log.admits() {
+            return;
+        }
+        let reason = status.message();
+        match status.code() {
+            Code::PermissionDenied => {
+                tracing::warn!(caller = %Caller(cx), service, reason, "a call is refused")
+            }
+            // The name of an unknown user may be a password.
+            _ => tracing::warn!(peer = %cx.peer(), service, reason, "a call is refused"),
+        }
     }
 
     fn check(&self, call: &IncomingCall<'_>) -> Result<(), Status> {
@@ -113,11 +152,8 @@ impl Gate {
         let claim = match identity(cx) {
             Some(Identity::User(claim)) => claim,
             Some(Identity::Secret { .. }) => return Ok(()),
-            None if service == login::SERVICE || !self.auth.cluster_secret().is_required() => return Ok(()),
-            None => {
-                let reason = "this node has a cluster secret: prove it, or log in as a user (kvctl --user)";
-                return Err(Status::not_executed(Code::Unauthenticated, reason));
-            }
+            None if service == login::SERVICE => return Ok(()),
+            None => return admit_stranger(&self.auth, cx),
         };
         match FOR_USERS.iter().find(|row| (row.0, row.1) == (service, method)) {
             None => Err(denied("this method needs the cluster secret".to_owned())),
@@ -139,20 +175,8 @@ impl Gate {
 impl Interceptor for Gate {
     fn intercept(&self, call: &mut IncomingCall<'_>, next: Next<'_>) -> Result<Bytes, Status> {
         let result = self.check(call).and_then(|()| next.run(call));
-        if let Some(status) = result.as_ref().err().filter(|status| is_refusal(status)) {
-            self.refusals.increment();
-            if self.log.admits() {
-                let peer = call.context().peer();
-                let service = call.service();
-                match status.code() {
-                    Code::PermissionDenied => {
-                        let caller = Caller(call.context());
-                        tracing::warn!(%caller, service, reason = status.message(), "a call is refused");
-                    }
-                    // The name of an unknown user may be a password.
-                    _ => tracing::warn!(%peer, service, reason = status.message(), "a call is refused"),
-                }
-            }
+        if let Err(status) = &result {
+            self.note_refusal(call.context(), call.service(), status);
         }
         result
     }
@@ -173,24 +197,29 @@ pub(super) fn rights(auth: &Auth, cx: &CallContext) -> Result<Option<Rights>, St
 /// As [`rights`], by the users that this node knows. It does not wait.
 pub(super) fn known_rights(auth: &Auth, cx: &CallContext) -> Result<Option<Rights>, Status> {
     let Some(Identity::User(claim)) = identity(cx) else { return Ok(None) };
-    admit(auth, &auth.known_users(), claim).map(Some)
+    admit(auth, cx, &auth.known_users(), claim).map(Some)
 }
 
 fn current_rights(auth: &Auth, cx: &CallContext, claim: &Claim) -> Result<Rights, Status> {
     let limit = time::now() + DEFAULT_DEADLINE;
     let users = auth.current_users(cx.deadline().map_or(limit, |deadline| deadline.min(limit)));
-    let users = users.map_err(|error| {
-        Status::not_executed(Code::Unavailable, format!("cannot check the user: {error}"))
-    })?;
-    admit(auth, &users, claim)
+    admit(auth, cx, &*users.map_err(cannot_check)?, claim)
 }
 
-fn admit(auth: &Auth, users: &Directory, claim: &Claim) -> Result<Rights, Status> {
+fn cannot_check(error: Error) -> Status {
+    Status::not_executed(Code::Unavailable, format!("cannot check the user: {error}"))
+}
+
+fn admit_stranger(auth: &Auth, cx: &CallContext) -> Result<(), Status> {
+    auth.admit_stranger(cx.peer().ip()).map_err(|reason| Status::not_executed(Code::Unauthenticated, reason))
+}
+
+fn admit(auth: &Auth, cx: &CallContext, users: &Directory, claim: &Claim) -> Result<Rights, Status> {
     let refused = |reason| Err(Status::not_executed(Code::Unauthenticated, reason));
     match Rights::of(users, &claim.name, &claim.password_hash) {
         None => refused("wrong user name or password, or the user is turned off"),
-        // Otherwise a new cluster would be open to `default` until it gets a password.
-        Some(rights) if rights.needs_no_password() && auth.cluster_secret().is_required() => {
+        // Its name alone would admit anybody.
+        Some(rights) if rights.needs_no_password() && admit_stranger(auth, cx).is_err() => {
             refused("a user without a password cannot log in on the peer port")
         }
         Some(rights) => Ok(rights),
@@ -216,27 +245,33 @@ pub(super) fn audit_flushes(cx: &CallContext, calls: &[Call]) {
     }
 }
 
-/// Calls [`audit_users`] for the commands of a program, and allocates nothing for ordinary ones.
-pub(super) fn audit_program(cx: &CallContext, program: &Program) {
-    if program.received().is_none_or(|all| all.iter().any(|it| it.words().any(|word| word == USERS))) {
-        audit_users(cx, program.calls());
-    }
+/// Calls [`check_users`] for the commands of a program, and allocates nothing for ordinary ones.
+pub(super) fn check_program(auth: &Auth, cx: &CallContext, program: &Program) -> Result<(), Status> {
+    let may_name_users =
+        program.received().is_none_or(|all| all.iter().any(|it| it.words().any(|word| word == USERS)));
+    if may_name_users { check_users(auth, cx, program.calls()) } else { Ok(()) }
 }
 
-/// Logs commands that may write the users. `kvctl unlock` is such a command.
-pub(super) fn audit_users(cx: &CallContext, calls: &[Call]) {
-    let writes_users = |call: &Call| {
+/// Logs commands that may write the users, as those of `kvctl unlock` and `kvctl restore` do.
+///
+/// # Errors
+/// The new users would close the peer port to another node.
+pub(super) fn check_users(auth: &Auth, cx: &CallContext, calls: &[Call]) -> Result<(), Status> {
+    let writes_users = |call: &&Call| {
         let words = &call.words[..];
         words.iter().any(|word| word == USERS)
             && redis::find(&words)
                 .is_some_and(|spec| spec.writes() && spec.check_reserved(call.database, &words).is_err())
     };
-    if calls.iter().any(writes_users) {
-        match identity(cx) {
-            Some(Identity::Secret { node: Some(_) }) => {
-                audit(cx, format_args!("forwarded change of the users"))
-            }
-            _ => audit(cx, format_args!("unlock, or other change of the users")),
-        }
+    let Some(write) = calls.iter().rfind(writes_users) else { return Ok(()) };
+    if let Some(Identity::Secret { node: Some(_) }) = identity(cx) {
+        audit(cx, format_args!("forwarded change of the users"));
+        return Ok(());
     }
+    let closes = record::is_open(write.words.get(2), false).is_ok_and(|is_open| !is_open);
+    if closes && !auth.needs_password() {
+        auth.check_closing().map_err(|reason| Status::not_executed(Code::InvalidArgument, reason))?;
+    }
+    audit(cx, format_args!("unlock, or other change of the users"));
+    Ok(())
 }

@@ -15,9 +15,6 @@ use kv_protocol::wire::proto::{
 };
 use kv_store::acl::hash;
 
-/// Most bytes of a user's name, which a connection keeps.
-const MAX_NAME_BYTES: usize = 16 << 10;
-
 /// What a connection has logged in with.
 pub(super) enum Identity {
     /// It has proved the secret: this node, or an administrator.
@@ -98,10 +95,11 @@ impl KvLogin for LoginService {
         let transcript = Transcript { client, server, node: request.node };
         let own = self.auth.cluster_secret();
         let is_proved = |secret: &&String| {
+            // The secret of a machine comes after those of the configuration.
             request
                 .proofs
                 .iter()
-                .take(MAX_SECRETS)
+                .take(MAX_SECRETS + 1)
                 .any(|proof| transcript.is_proof(Side::Client, secret, proof))
         };
         match own.reveal().iter().find(is_proved) {
@@ -109,7 +107,7 @@ impl KvLogin for LoginService {
                 identify(cx, Identity::Secret { node: request.node })?;
                 Ok(ProveResponse { proof: transcript.proof(Side::Server, secret) })
             }
-            None if own.is_required() => {
+            None if self.auth.configured_secret().is_required() || self.auth.needs_password() => {
                 Err(Status::new(Code::Unauthenticated, "the cluster secrets differ"))
             }
             None => Ok(ProveResponse::default()),
@@ -117,9 +115,6 @@ impl KvLogin for LoginService {
     }
 
     fn log_in(&self, cx: &CallContext, request: LogInRequest) -> Result<LogInResponse, Status> {
-        if request.user.len() > MAX_NAME_BYTES {
-            return Err(Status::invalid_argument("the name of the user is too long"));
-        }
         let name = Bytes::copy_from_slice(&request.user);
         let password_hash = hash(&request.password);
         identify(cx, Identity::User(Claim { name, password_hash }))?;

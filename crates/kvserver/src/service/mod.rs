@@ -9,6 +9,7 @@ mod renames;
 mod server;
 mod watch;
 
+pub(crate) mod admission;
 pub(crate) mod archive;
 pub(crate) mod clients;
 pub(crate) mod gate;

@@ -53,7 +53,7 @@ impl proto::KvProgram for KvService {
             let limited = programs.into_iter().map(|program| rights.limit(program));
             programs = limited.collect::<Result<_, _>>().map_err(gate::denied)?;
         }
-        programs.iter().for_each(|program| gate::audit_program(cx, program));
+        programs.iter().try_for_each(|program| gate::check_program(&self.auth, cx, program))?;
         let origin = origin(cx);
         if origin.is_none() {
             // If a node forwards a flush, that node writes the audit line, because it knows the

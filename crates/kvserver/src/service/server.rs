@@ -53,7 +53,7 @@ impl KvService {
         }
         for request in &batch {
             if let Request::Write(Command { write: Write::Choose(choice), .. }) = request {
-                gate::audit_users(cx, choice.calls());
+                gate::check_users(&self.auth, cx, choice.calls())?;
                 if origin(cx).is_none() {
                     gate::audit_flushes(cx, choice.calls());
                 }

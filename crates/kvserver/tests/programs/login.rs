@@ -8,7 +8,7 @@ use super::*;
 const SECRET: &str = "a-secret-of-the-nodes";
 
 /// `kvctl` with the address of a node only, and the password `pw` if it names a user.
-fn kvctl_at(port: u16, line: &str) -> Command {
+pub(super) fn kvctl_at(port: u16, line: &str) -> Command {
     let mut command = Command::new(kvctl_path());
     command.args(["-e", &format!("127.0.0.1:{port}")]).args(line.split(' '));
     if line.starts_with("--user") {
@@ -99,19 +99,6 @@ fn the_secret_is_turned_on_and_rotated_node_by_node() {
     }
     set("old");
     assert_fails(&fixture.kvctl(&["status"]), 1, "the cluster secrets differ");
-}
-
-#[test]
-fn a_password_without_a_secret_gets_a_warning() {
-    const WARNING: &str = "the password does not protect the peer port";
-    let (fixture, ports) = Fixture::with_listeners("password=sesame\n");
-    assert_fails(&fixture.kvserver(&["check"]).output().unwrap(), 0, WARNING);
-    let mut node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
-    let mut log = Lines::of(node.0.stderr.take().unwrap());
-    log.wait_for(WARNING);
-    fixture.wait_until_served();
-    let status = http_get(ports.http, "/status");
-    assert!(status.contains(WARNING) && status.contains("rpc 127.0.0.1:"), "{status}");
 }
 
 #[test]

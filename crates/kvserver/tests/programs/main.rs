@@ -25,6 +25,7 @@ mod members;
 mod memory;
 mod monitoring;
 mod operator;
+mod passwords;
 mod port_layout;
 mod prompt;
 mod redis_server;

@@ -161,8 +161,10 @@ fn check_warns_of_a_peer_port_on_loopback_among_remote_peers() {
         ("node0ip=localhost\nnode1ip=127.0.0.2\n".to_owned(), false),
     ] {
         let fixture = Fixture::new(1, "");
-        let keys =
-            format!("data={}\nrpc_plaintext=anywhere\nnode0port=1\nnode1port=2\n", fixture.data().display());
+        let keys = format!(
+            "data={}\nrpc_plaintext=anywhere\nprotected_mode=off\nnode0port=1\nnode1port=2\n",
+            fixture.data().display()
+        );
         std::fs::write(fixture.conf(), keys + &nodes).unwrap();
         let output = fixture.kvserver(&["check"]).output().unwrap();
         let said = text(&output);

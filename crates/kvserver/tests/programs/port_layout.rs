@@ -86,7 +86,8 @@ fn check_advises_strict_ports_and_finds_collisions() {
     ] {
         assert_fails(&check(lines), 1, expected);
     }
-    let other_machine = "node2ip=192.0.2.1 node2listen=0.0.0.0 node2port=11020 rpc_plaintext=anywhere";
+    let other_machine =
+        "node2ip=192.0.2.1 node2listen=0.0.0.0 node2port=11020 rpc_plaintext=anywhere protected_mode=off";
     let output = check("strict_ports=on node0http=127.0.0.2:11021");
     assert!(output.status.success() && output.stderr.is_empty(), "{}", text(&output));
     // No port collides, but that machine cannot reach the other nodes.

@@ -125,8 +125,8 @@ fn a_cluster_gets_a_shard_and_loses_it_again() {
 fn a_cluster_with_a_password_takes_no_shard_without_one() {
     let host = own_host();
     let new_host = own_host();
-    let first = fixture_at(&host, 1, "password=pw\n");
-    let second = fixture_at(&new_host, 1, "cluster=second\n");
+    let first = fixture_at(&host, 1, "password=pw\ncluster_secret=common\n");
+    let second = fixture_at(&new_host, 1, "cluster=second\ncluster_secret=common\n");
     let _nodes = [start_node(&first), start_node(&second)];
     printed(&first, "shard enable");
     let add = ["shard", "add", &format!("{new_host}:11000"), "--timeout-ms", "20000"];

@@ -9,7 +9,7 @@ use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::sim::network;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-use kv_client::{Clerk, ClerkConfig};
+use kv_client::{Clerk, ClerkConfig, Credentials};
 use kv_config::Config;
 use kv_protocol::command::Role;
 use kv_protocol::wire::WITNESS;
@@ -173,7 +173,8 @@ impl Cluster {
     }
 
     fn config_among(&self, machine: &Machine, machines: &[Arc<Machine>]) -> Config {
-        let mut text = format!("data=/simulated\ncluster=shard{}\nrpc_plaintext=anywhere\n", machine.shard);
+        let mut text = format!("data=/simulated\ncluster=shard{}\n", machine.shard);
+        text += "rpc_plaintext=anywhere\nprotected_mode=off\n";
         for peer in machines.iter().filter(|peer| peer.shard == machine.shard) {
             let Machine { id, .. } = **peer;
             let host = self.host_of(peer);
@@ -300,7 +301,14 @@ impl Cluster {
     }
 
     pub(crate) fn clerk(&self, shard: usize) -> Clerk {
-        Clerk::new(self.peer_ports(shard), ClerkConfig::default()).unwrap()
+        Clerk::with_credentials(self.peer_ports(shard), ClerkConfig::default(), None, self.credentials())
+            .unwrap()
+    }
+
+    /// The login of an administrator.
+    fn credentials(&self) -> Credentials {
+        let secret = self.layout.settings.split(' ').find_map(|it| it.strip_prefix("cluster_secret="));
+        secret.map_or(Credentials::None, |secret| Credentials::Secret(secret.parse().unwrap()))
     }
 
     /// Starts a node on a new machine, and waits until it votes.
@@ -417,6 +425,7 @@ impl Cluster {
     }
 
     fn shards_client(&self, shard: usize) -> KvShardsClient<Channel> {
-        KvShardsClient::new(Channel::new(pick(&self.data_members(shard)).rpc_address(), ChannelConfig::lan()))
+        let channel = Channel::new(pick(&self.data_members(shard)).rpc_address(), ChannelConfig::lan());
+        KvShardsClient::new(channel.with_login(self.credentials().into_login(None)))
     }
 }

@@ -18,6 +18,10 @@ metadata:
 {{- $kept := lookup "v1" "Secret" .Release.Namespace $name | dig "data" "redis-password" "" }}
 ---
 {{ include "moon.secretHead" (list . $name) }}
+{{- if not (or .Values.auth.password (.Capabilities.APIVersions.Has "v1/Secret")) }}
+# `helm template` cannot read the Secret back, and a new password would lock the clients out.
+immutable: true
+{{- end }}
 data:
   redis-password: {{ coalesce (b64enc .Values.auth.password) $kept (randAlphaNum 32 | b64enc) | quote }}
 {{- end }}

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use kv_client::{BlockingClerk, ClerkConfig, Credentials};
+use kv_client::{BlockingClerk, ClerkConfig};
 use kv_config::Config;
 use kv_config::{ENVIRONMENT_PREFIX, MAX_NODE_ID, TlsClients, is_secret, local_cluster, look_up};
 use kv_protocol::command::{Member, NodeStatus};
@@ -82,6 +82,7 @@ pub(crate) fn run(
     let settings = with_shared_machine(settings, &config, shard_count.unwrap_or(1));
     let stop_time = config.settings.drain_ms + config.settings.stop_timeout_ms + STOP_MARGIN;
     let shards = shards::lay_out(settings, config, shard_count)?;
+    shards::share_secret(&shards)?;
     if let Some(dir) = &log_dir {
         std::fs::create_dir_all(dir)
             .map_err(|error| format!("cannot create log directory {}: {error}", dir.display()))?;
@@ -350,7 +351,7 @@ fn announce(shards: &[Shard], joins: bool, pids: &[u32], stopping: &AtomicBool) 
     let attempt_timeout = Duration::from_millis(500);
     let clerk_config = ClerkConfig { attempt_timeout, ..Default::default() };
     let clerk = config.client_tls().map_err(std::io::Error::other).and_then(|tls| {
-        let credentials = Credentials::Secret(config.settings.read_cluster_secret()?);
+        let credentials = config.settings.credentials()?;
         BlockingClerk::with_credentials(endpoints(config), clerk_config, tls, credentials)
     });
     let clerk = match clerk {

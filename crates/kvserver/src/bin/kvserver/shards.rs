@@ -8,6 +8,7 @@ use std::time::Duration;
 use kv_client::BlockingClerk;
 use kv_config::Config;
 use kv_config::quote;
+use kv_node::auth::machine_secret::MachineSecret;
 
 use crate::SettingArguments;
 
@@ -78,6 +79,19 @@ pub(crate) fn lay_out(
     }
     let others: Result<Vec<_>, _> = (1..count.unwrap_or(1)).map(|number| derive(&first, number)).collect();
     Ok([vec![first], others?].concat())
+}
+
+/// Gives all shards the secret of the machine that the first one has, unless they require another.
+pub(crate) fn share_secret(shards: &[Shard]) -> Result<(), String> {
+    let share = || {
+        let first = &shards[0].config.settings;
+        if first.read_cluster_secret()?.is_required() {
+            return Ok(());
+        }
+        let secret = MachineSecret::open(first)?;
+        shards[1..].iter().try_for_each(|shard| secret.share_with(&shard.config.settings))
+    };
+    share().map_err(|error: std::io::Error| format!("cannot set up the cluster secret: {error}"))
 }
 
 fn derive(first: &Shard, number: usize) -> Result<Shard, String> {

@@ -27,7 +27,7 @@ pub(crate) fn load(flags: &[(String, String)]) -> Result<(Config, Vec<String>), 
     if config.settings.data.join(STRICT_FILE).exists() || is_new(&config) && config.check_ports().is_ok() {
         return Ok((config, remarks));
     }
-    parse(node_lines(1) + "protected_mode=on\nhello_server=redis\n")
+    parse(node_lines(1) + "hello_server=redis\n")
 }
 
 /// Records the ports of a new node, and prints how to reach it.

@@ -35,10 +35,17 @@ const GRANTS: [&str; 10] = [
     "SLOWLOG GET",
 ];
 
+/// Nodes on several machines need it before `default` gets a password.
+const SECRET: &str = "cluster_secret=a-secret-of-the-nodes";
+
+fn closable() -> Layout {
+    Layout { settings: SECRET.to_owned(), ..Layout::default() }
+}
+
 /// A start takes [`LOAD_TIME`].
 fn slow(nodes: u64) -> Layout {
     let size = Size { per_byte: Duration::ZERO, per_entry: LOAD_TIME / 200, longest: LOAD_TIME };
-    Layout { nodes, size, ..Layout::default() }
+    Layout { nodes, size, ..closable() }
 }
 
 /// Writes 200 entries, and then gives `default` a password. Returns a client that stays logged in.
@@ -103,7 +110,7 @@ fn a_login_waits_for_a_short_load() {
 #[test]
 fn a_node_that_loads_beside_a_leader_accepts_logins() {
     for (is_wiped, forward) in [(false, "on"), (true, "on"), (false, "off")] {
-        scenario(Layout { settings: format!("forward={forward}"), ..slow(3) }, |cluster| {
+        scenario(Layout { settings: format!("{SECRET} forward={forward}"), ..slow(3) }, |cluster| {
             let node = cluster.followers(0).remove(0);
             node.kill();
             lock(cluster);
@@ -126,7 +133,7 @@ fn a_node_that_returns_from_a_gap_trusts_no_old_password() {
     let size = Size { per_byte: SECOND / 100_000, per_entry: Duration::ZERO, longest: SECOND };
     let settings = "snapshot_log_bytes=64KiB trailing_entries=0".to_owned();
     for is_frozen in [true, false] {
-        scenario(Layout { size, settings: settings.clone(), ..Layout::default() }, |cluster| {
+        scenario(Layout { size, settings: format!("{SECRET} {settings}"), ..Layout::default() }, |cluster| {
             let node = cluster.followers(0).remove(0);
             assert_eq!(node.connect().call("GET k"), Value::Null);
             if is_frozen {
@@ -188,7 +195,7 @@ fn a_stranger_gains_nothing_if_the_node_catches_up_within_its_batch() {
 
 #[test]
 fn a_node_that_starts_without_a_majority_trusts_no_stored_password() {
-    scenario(Layout::default(), |cluster| {
+    scenario(closable(), |cluster| {
         let mut admin = lock(cluster);
         let node = cluster.followers(0).remove(0);
         time::sleep(SECOND);
@@ -203,14 +210,31 @@ fn a_node_that_starts_without_a_majority_trusts_no_stored_password() {
     });
 }
 
+/// Nodes that take a snapshot after each large value.
+fn with_snapshots() -> Layout {
+    Layout { settings: format!("{SECRET} snapshot_log_bytes=64KiB"), ..Layout::default() }
+}
+
+/// Starts a follower that is cut off, and whose snapshot has a password that the cluster has dropped.
+fn start_with_a_dropped_password(cluster: &Cluster) -> Arc<Machine> {
+    let node = cluster.followers(0).remove(0);
+    let mut admin = lock(cluster);
+    for _ in 0..5 {
+        admin.call(&format!("SET large {}", "x".repeat(100_000)));
+        time::sleep(2 * SECOND);
+    }
+    node.kill();
+    assert_eq!(admin.call("DEL k\nACL SETUSER default nopass").text(), "OK");
+    cluster.isolate(&node);
+    restart(cluster, &node);
+    time::sleep(SECOND);
+    node
+}
+
 #[test]
 fn a_node_that_starts_demands_no_password_that_the_cluster_has_dropped() {
-    scenario(Layout { settings: "password=conf".to_owned(), ..Layout::default() }, |cluster| {
-        let node = cluster.followers(0).remove(0);
-        node.kill();
-        assert_eq!(cluster.leader(0).connect().call("AUTH conf\nACL SETUSER default nopass").text(), "OK");
-        cluster.isolate(&node);
-        restart(cluster, &node);
+    scenario(with_snapshots(), |cluster| {
+        let node = start_with_a_dropped_password(cluster);
         for request in ["HELLO 3", "PING", "GET k"] {
             assert!(node.connect().call(request).invites_retry(), "{request}");
         }
@@ -222,7 +246,7 @@ fn a_node_that_starts_demands_no_password_that_the_cluster_has_dropped() {
 
 #[test]
 fn the_wait_of_a_pipeline_for_the_users_ends_with_its_deadline() {
-    let settings = "password=conf request_timeout_ms=500".to_owned();
+    let settings = format!("{SECRET} password=conf request_timeout_ms=500");
     scenario(Layout { settings, ..Layout::default() }, |cluster| {
         let node = cluster.followers(0).remove(0);
         cluster.isolate(&node);
@@ -238,15 +262,8 @@ fn the_wait_of_a_pipeline_for_the_users_ends_with_its_deadline() {
 #[test]
 fn no_write_overtakes_a_command_that_a_node_has_refused_while_it_starts() {
     for first in ["SELECT 1", "HELLO 3"] {
-        scenario(Layout { settings: "password=conf".to_owned(), ..Layout::default() }, move |cluster| {
-            let node = cluster.followers(0).remove(0);
-            node.kill();
-            assert_eq!(
-                cluster.leader(0).connect().call("AUTH conf\nACL SETUSER default nopass").text(),
-                "OK"
-            );
-            cluster.isolate(&node);
-            restart(cluster, &node);
+        scenario(with_snapshots(), move |cluster| {
+            let node = start_with_a_dropped_password(cluster);
             network::set_splits(false);
             let mut client = node.connect();
             client.send(&format!("{first}\nSET k v"));
@@ -263,7 +280,7 @@ fn no_write_overtakes_a_command_that_a_node_has_refused_while_it_starts() {
 
 #[test]
 fn a_write_does_not_wait_for_a_later_question_to_a_silent_node() {
-    scenario(Layout::default(), |cluster| {
+    scenario(closable(), |cluster| {
         cluster.await_health();
         let leader = cluster.leader(0);
         let [mut writer, mut reader] = [leader.connect(), leader.connect()];
@@ -277,7 +294,7 @@ fn a_write_does_not_wait_for_a_later_question_to_a_silent_node() {
 
 #[test]
 fn a_node_that_is_cut_off_calls_no_password_wrong() {
-    scenario(Layout::default(), |cluster| {
+    scenario(closable(), |cluster| {
         let mut admin = lock(cluster);
         let node = cluster.followers(0).remove(0);
         time::sleep(SECOND);
@@ -300,7 +317,7 @@ fn a_node_that_is_cut_off_calls_no_password_wrong() {
 #[test]
 fn a_new_shard_ends_the_logins_that_its_cluster_would_refuse() {
     for is_locked in [true, false] {
-        scenario(Layout::default(), |cluster| {
+        scenario(closable(), |cluster| {
             let mut admin = if is_locked { lock(cluster) } else { cluster.leader(0).connect() };
             assert_eq!(admin.call("SET k 200").text(), "OK");
             let shard = cluster.start_empty();
@@ -374,4 +391,35 @@ fn a_node_that_loads_reports_what_the_cluster_has_or_nothing() {
             }
         });
     }
+}
+
+#[test]
+fn a_password_is_refused_while_the_nodes_of_several_machines_have_no_secret() {
+    scenario(Layout::default(), |cluster| {
+        let mut admin = cluster.followers(0).remove(0).connect();
+        for rule in [">pw", "off", "resetpass"] {
+            let reply = admin.call(&format!("ACL SETUSER default {rule}"));
+            assert!(format!("{reply:?}").contains("has no cluster secret"), "{reply:?}");
+        }
+        cluster.await_health();
+        assert_eq!(cluster.leader(0).connect().call("SET k v").text(), "OK");
+    });
+}
+
+#[test]
+fn a_node_that_refuses_other_machines_by_default_is_not_ready_until_there_is_a_password() {
+    scenario(closable(), |cluster| {
+        let node = cluster.followers(0).remove(0);
+        node.stop();
+        cluster.boot_with(&node, |config| {
+            config.settings.protected_mode = true;
+            config.settings.names_protected_mode = false;
+        });
+        let is_protected = |reason: &String| reason.contains("other machines are refused at the Redis port");
+        within(SETTLE_TIME, || node.readiness().err().filter(is_protected).ok_or("another state".to_owned()));
+        assert_eq!(node.connect().reply().error_code(), Some("DENIED"));
+        assert_eq!(cluster.leader(0).connect().call("ACL SETUSER default >admin").text(), "OK");
+        within(SETTLE_TIME, || node.readiness());
+        assert_eq!(node.connect().call("AUTH admin").text(), "OK");
+    });
 }

@@ -3,10 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::time;
 use kv_config::Config;
-use kv_node::peers::owners::{Inquiry, inquire};
 use kvserver::daemon::Options;
 use kvserver::daemon::sim::slot;
 use serde_json::json;
@@ -48,7 +46,7 @@ fn await_breach(cluster: &Cluster, kind: &str) -> serde_json::Value {
 fn start_alone(machine: &Machine, port: u16, settings: &str) -> String {
     let ip = machine.host.ip();
     let text = format!(
-        "data=/simulated rpc_plaintext=anywhere node0ip={ip} node0port={port} node0resp={RESP_PORT} {settings}"
+        "data=/simulated rpc_plaintext=anywhere protected_mode=off node0ip={ip} node0port={port} node0resp={RESP_PORT} {settings}"
     );
     let (config, _) = Config::parse("simulated.conf".as_ref(), &text.replace(' ', "\n"), [], []).unwrap();
     machine.start(config, Options::default());
@@ -251,29 +249,22 @@ fn a_shard_is_found_at_new_addresses() {
 
 #[test]
 fn a_new_shard_needs_the_same_password_and_another_name() {
-    scenario(Layout { settings: "password=right".to_owned(), ..single_nodes(2) }, |cluster| {
-        let cases = [
-            ("cluster=new password=wrong", "another password"),
-            ("cluster=shard1 password=right", "has the name"),
-        ];
-        for (shard, (settings, reason)) in (2..).zip(cases) {
-            let machine = Machine::new(shard, 0);
-            let refusal = cluster
-                .change_shards(&json!({ "Add": [start_alone(&machine, RPC_PORT, settings)] }))
-                .unwrap_err();
-            assert!(refusal.contains(reason), "{refusal}");
-        }
-    });
-}
-
-#[test]
-fn an_open_peer_port_gives_no_proof_of_the_password() {
-    scenario(Layout { settings: "password=right".to_owned(), ..single_nodes(1) }, |cluster| {
-        let channel = Channel::new(cluster.leader(0).rpc_address(), ChannelConfig::lan());
-        let inquiry = Inquiry { nonce: Some([7; 32]), ..Inquiry::default() };
-        let testimony = inquire(channel, &inquiry, time::now() + SETTLE_TIME).unwrap();
-        assert_eq!(testimony.password_proof, None);
-    });
+    scenario(
+        Layout { settings: "password=right cluster_secret=common".to_owned(), ..single_nodes(2) },
+        |cluster| {
+            let cases = [
+                ("cluster=new password=wrong cluster_secret=common", "another password"),
+                ("cluster=shard1 password=right cluster_secret=common", "has the name"),
+            ];
+            for (shard, (settings, reason)) in (2..).zip(cases) {
+                let machine = Machine::new(shard, 0);
+                let refusal = cluster
+                    .change_shards(&json!({ "Add": [start_alone(&machine, RPC_PORT, settings)] }))
+                    .unwrap_err();
+                assert!(refusal.contains(reason), "{refusal}");
+            }
+        },
+    );
 }
 
 #[test]

@@ -1,0 +1,163 @@
+//! A password closes every port, wherever it comes from, and a changed one applies.
+
+use super::login::kvctl_at;
+use super::*;
+
+/// Two data nodes and a witness on this machine, without a cluster secret.
+struct Nodes {
+    fixture: Fixture,
+    resp: [u16; 2],
+    http: [u16; 3],
+    rpc: Vec<u16>,
+}
+
+impl Nodes {
+    fn new(more: &str) -> Nodes {
+        let [a, b, c, d, e] = free_ports(5)[..] else { unreachable!() };
+        let ports = format!("node0resp={a}\nnode1resp={b}\nnode0http={c}\nnode1http={d}\nnode2http={e}\n");
+        let fixture = Fixture::new(3, &format!("{ports}node2witness=on\n{more}"));
+        let conf = std::fs::read_to_string(fixture.conf()).unwrap();
+        let rpc = conf.lines().filter_map(|line| line.split_once("port=")?.1.parse().ok()).collect();
+        Nodes { fixture, resp: [a, b], http: [c, d, e], rpc }
+    }
+
+    fn start(&self) -> [Guard; 3] {
+        let start = |id: &str| Guard::start(self.fixture.kvserver(&["--id", id]).stderr(Stdio::null()));
+        let nodes = ["0", "1", "2"].map(start);
+        self.http.into_iter().for_each(|port| await_readyz(port, "200"));
+        nodes
+    }
+
+    /// Whether all data nodes accept `password` for `default`, or `None` if they differ.
+    fn accept(&self, password: &str) -> Option<bool> {
+        let [first, second] = self.resp.map(|port| redis(port, &format!("AUTH {password}")) == "+OK");
+        (first == second).then_some(first)
+    }
+
+    fn assert_closed(&self) {
+        for port in &self.rpc {
+            for line in ["get k", "put k v", "backup b", "unlock", "member priority 0 1", "status"] {
+                let output = kvctl_at(*port, line).current_dir(self.fixture.folder.path()).output().unwrap();
+                assert_fails(&output, 1, "this node needs a login");
+            }
+        }
+    }
+}
+
+fn await_readyz(port: u16, wanted: &str) {
+    wait_for_ok(TIMEOUT, || TcpStream::connect(("127.0.0.1", port)));
+    wait_for_ok(TIMEOUT, || {
+        Some(http_get(port, "/readyz")).filter(|it| !it.contains(wanted)).map_or(Ok(()), Err)
+    });
+}
+
+/// The reply to `command` after a login as `default`.
+fn redis_with(port: u16, password: &str, command: &str) -> String {
+    let mut stream = connect(port);
+    write!(stream, "AUTH {password}\r\n{command}\r\n").unwrap();
+    BufReader::new(stream).lines().nth(1).unwrap().unwrap()
+}
+
+#[test]
+fn a_password_of_the_file_closes_the_peer_ports() {
+    let nodes = Nodes::new("password=pw\n");
+    let _running = nodes.start();
+    nodes.assert_closed();
+    nodes.fixture.wait_until_served();
+    assert!(redis_with(nodes.resp[1], "pw", "ACL SETUSER default nopass").contains("cannot have nopass"));
+
+    // The password gives the rights of `default`, and no more.
+    assert_eq!(redis_with(nodes.resp[0], "pw", "ACL SETUSER default -@dangerous -set"), "+OK");
+    assert_fails(&nodes.fixture.kvctl(&["put", "k", "v"]), 1, "permission denied");
+    let secret = nodes.fixture.data().join("cluster-secret");
+    assert!(nodes.fixture.kvctl(&["--secret-file", secret.to_str().unwrap(), "unlock"]).status.success());
+}
+
+#[test]
+fn a_password_of_a_command_closes_the_peer_ports_also_after_a_restart() {
+    let nodes = Nodes::new("");
+    let running = nodes.start();
+    assert!(kvctl_at(nodes.rpc[0], "put k v").status().unwrap().success());
+    assert_eq!(redis(nodes.resp[1], "ACL SETUSER default >pw"), "+OK");
+    wait_until("the password at both nodes", || nodes.accept("pw") == Some(true));
+    nodes.assert_closed();
+    drop(running);
+
+    // Without a leader, a node has not applied the entry with the password.
+    let lone = Guard::start(nodes.fixture.kvserver(&["--id", "0"]).stderr(Stdio::null()));
+    wait_for_ok(TIMEOUT, || TcpStream::connect(("127.0.0.1", nodes.rpc[0])));
+    assert_fails(&kvctl_at(nodes.rpc[0], "backup b").output().unwrap(), 1, "this node needs a login");
+    drop(lone);
+
+    let _running = nodes.start();
+    nodes.assert_closed();
+    assert_eq!(kvctl_at(nodes.rpc[0], "--user default get k").output().unwrap().stdout, b"v\n");
+    assert_eq!(redis_with(nodes.resp[0], "pw", "ACL SETUSER default nopass"), "+OK");
+    wait_for_success(|| kvctl_at(nodes.rpc[2], "member list").output().unwrap());
+}
+
+#[test]
+fn a_password_that_would_lock_out_a_peer_is_refused() {
+    let nodes = Nodes::new("");
+    let elsewhere = tempfile::tempdir().unwrap();
+    let mut witness = Command::new(server_path());
+    witness.args(["--id", "2", "-f"]).arg(nodes.fixture.conf()).arg("--data").arg(elsewhere.path());
+    let _witness = Guard::start(witness.stderr(Stdio::null()));
+    let _others =
+        ["0", "1"].map(|id| Guard::start(nodes.fixture.kvserver(&["--id", id]).stderr(Stdio::null())));
+    await_readyz(nodes.http[0], "200");
+    for rule in [">pw", "off"] {
+        let reply = redis(nodes.resp[0], &format!("ACL SETUSER default {rule}"));
+        assert!(reply.contains(&format!("127.0.0.1:{} has no cluster secret", nodes.rpc[2])), "{reply}");
+    }
+    assert_eq!(redis(nodes.resp[0], "SET k v"), "+OK");
+}
+
+#[test]
+fn a_changed_password_replaces_those_of_commands() {
+    let nodes = Nodes::new("");
+    let running = nodes.start();
+    assert_eq!(redis(nodes.resp[0], "ACL SETUSER default on nopass"), "+OK");
+    drop(running);
+
+    let file = nodes.fixture.folder.path().join("password");
+    let conf = std::fs::read_to_string(nodes.fixture.conf()).unwrap();
+    std::fs::write(nodes.fixture.conf(), format!("{conf}password_file={}\n", file.display())).unwrap();
+    std::fs::write(&file, "first\n").unwrap();
+    let running = nodes.start();
+    assert!(redis(nodes.resp[0], "GET k").starts_with("-NOAUTH"));
+    assert_eq!(redis_with(nodes.resp[0], "first", "ACL SETUSER default resetpass >own"), "+OK");
+    drop(running);
+
+    // The same password in the file leaves that of the command in force.
+    let running = nodes.start();
+    assert_eq!([nodes.accept("first"), nodes.accept("own")], [Some(false), Some(true)]);
+    std::fs::write(&file, "second\n").unwrap();
+    let has_changed = || [nodes.accept("second"), nodes.accept("own")] == [Some(true), Some(false)];
+    wait_until("the new password, without a signal", has_changed);
+    // Each node records the password that it has applied before it is ready again.
+    nodes.http.into_iter().for_each(|port| await_readyz(port, "200"));
+    assert_eq!(redis_with(nodes.resp[0], "second", "ACL SETUSER default >own"), "+OK");
+    drop(running);
+
+    std::fs::write(&file, "third\n").unwrap();
+    let _running = nodes.start();
+    assert_eq!(["third", "second", "own"].map(|it| nodes.accept(it)), [Some(true), Some(false), Some(false)]);
+    std::fs::write(&file, "").unwrap();
+    wait_until("the failure", || http_get(nodes.http[0], "/status").contains("the password cannot be used"));
+    assert_eq!(nodes.accept("third"), Some(true));
+}
+
+#[test]
+fn check_names_the_steps_of_an_upgrade() {
+    let check = |lines: &str| Fixture::new(1, lines).kvserver(&["check"]).output().unwrap();
+    assert_fails(&check("password=pw\n"), 0, "cluster_secret=SECRET,none");
+    assert_fails(
+        &check("node0resp=0.0.0.0:6000\n"),
+        0,
+        "refused at the Redis port, and the node is not ready",
+    );
+    let far = "node1ip=192.0.2.1\nnode1port=1\nrpc_plaintext=anywhere\n";
+    assert_fails(&check(far), 1, "protected_mode=off");
+    assert_fails(&check(&format!("{far}password=pw\n")), 1, "need a cluster secret");
+}
