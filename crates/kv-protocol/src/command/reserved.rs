@@ -8,7 +8,7 @@
 //!   function    name       digest of the code, rights, name of the library; the name is in lower case
 //!   script      digest     the text of SCRIPT LOAD
 //!   evaluated   digest     generation, and the text of EVAL; without a name, the counts of all
-//!   setting     name       the number of CONFIG SET
+//!   setting     name       the number of CONFIG SET, or a mark
 //!   shard       own, map   see `slots`
 //!   source                 the Redis server that the store follows, see `source`
 //!   wayback                the Redis server that the store has taken over from, see `source`
@@ -49,11 +49,18 @@ pub const FUNCTION: &str = "function";
 pub const SCRIPT: &str = "script";
 pub const EVALUATED: &str = "evaluated";
 pub const SETTING: &str = "setting";
-
-/// The setting that the first reader of `CHANGES` stores, so that all nodes keep their history.
-pub const READERS_SETTING: &str = "changes-readers";
 pub const REPLY: &str = "reply";
 pub const STAGED: &str = "staged";
+
+/// The mark that the first reader of `CHANGES` stores, so that all nodes keep their history.
+pub const READERS_SETTING: &str = "changes-readers";
+
+/// The mark that is 1 while the cluster has Sentinel clients.
+pub const SENTINEL_SETTING: &str = "sentinel";
+
+/// The marks: what a cluster notes about its own clients. They are stored as settings, but no user
+/// sets them, and they are not [data](is_data).
+const MARKS: [&str; 2] = [READERS_SETTING, SENTINEL_SETTING];
 
 /// The key of a kind and a name.
 pub fn key(kind: &str, name: &[u8]) -> Bytes {
@@ -106,11 +113,12 @@ pub fn is_hidden(database: u8, key: &[u8]) -> bool {
 }
 
 /// Whether a key is data, which a backup has. The others belong to this cluster and its
-/// connections.
+/// connections. A backup of an earlier release may have some of them, so a reader asks, too.
 pub fn is_data(database: u8, key: &[u8]) -> bool {
     !is_hidden(database, key)
         || (![SOURCE, WAY_BACK].contains(&key)
-            && [EVALUATED, SHARD, REPLY, STAGED].iter().all(|kind| name(kind, key).is_none()))
+            && [EVALUATED, SHARD, REPLY, STAGED].iter().all(|kind| name(kind, key).is_none())
+            && MARKS.iter().all(|mark| name(SETTING, key) != Some(mark.as_bytes())))
 }
 
 /// Whether a key of the last database is one that all shards copy from shard 0.

@@ -24,9 +24,8 @@ pub(super) struct Settings {
 impl Settings {
     /// Takes a key that clients do not see, if it is a setting.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
-        // The readers of another cluster have no cursor for this one.
-        let is_wanted = |name: &&[u8]| *name != reserved::READERS_SETTING.as_bytes();
-        let Some(name) = reserved::name(SETTING, key).filter(is_wanted) else { return };
+        let is_data = reserved::is_data(RESERVED_DATABASE, key);
+        let Some(name) = reserved::name(SETTING, key).filter(|_| is_data) else { return };
         match Stored::decode(name, value) {
             Some(setting) => self.known.push(setting),
             None => {
@@ -97,4 +96,19 @@ fn run(clerk: &Clerk, command: &'static str, setting: Stored, arguments: &[Bytes
 
 fn left_out(setting: Stored, reason: &str) -> String {
     format!("the setting {} \"{setting}\" is left out: {reason}", setting.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_marks_in_a_backup_are_skipped_and_an_unknown_setting_is_not() {
+        let mut settings = Settings::default();
+        for name in ["sentinel", "changes-readers", "maxmemory", "novelty"] {
+            settings.add(&reserved::key(SETTING, name.as_bytes()), b"1");
+        }
+        assert_eq!(settings.known, [Stored { name: MEMORY_SETTING, value: 1 }]);
+        assert_eq!(settings.objections, ["the setting novelty is left out: this release does not know it"]);
+    }
 }

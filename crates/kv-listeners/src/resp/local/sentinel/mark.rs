@@ -9,14 +9,12 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_protocol::command::events::Topic;
+use kv_protocol::command::reserved::SENTINEL_SETTING;
 use kv_protocol::slots::FIRST_SHARD;
 use kv_protocol::wire::proto::ClientsResponse;
 
 use crate::resp::other_nodes::Silence;
 use crate::resp::state::ServerState;
-
-/// The setting that is the mark: 1 or 0.
-const MARK: &str = "sentinel";
 
 /// Asks another node whether it has Sentinel clients.
 pub(in crate::resp) const QUESTION: &str = "sentinel-clients";
@@ -27,7 +25,7 @@ pub(super) const SWITCH_CHANNEL: &str = "+switch-master";
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
 
 fn is_marked(server: &ServerState) -> bool {
-    server.node.setting(MARK).is_some_and(|mark| mark != 0)
+    server.node.setting(SENTINEL_SETTING).is_some_and(|mark| mark != 0)
 }
 
 /// Whether the cluster has Sentinel clients.
@@ -74,7 +72,7 @@ pub(super) fn update(server: &ServerState, next_check: &mut Instant) {
         }
     }
     let deadline = time::now() + server.timeouts.request();
-    if server.node.keep_settings(&[(MARK, is_wanted.into())], deadline).is_ok() {
+    if server.node.keep_settings(&[(SENTINEL_SETTING, is_wanted.into())], deadline).is_ok() {
         let state = if is_wanted { "has Sentinel clients" } else { "has no Sentinel clients any more" };
         tracing::info!(target: "kvserver::resp::local::sentinel", "the cluster {state}");
     }
