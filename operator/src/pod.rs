@@ -29,8 +29,13 @@ pub const BASE_MEMORY_BYTES: u64 = 72 << 20;
 const MIN_BUDGET_BYTES: u64 = 128 << 20;
 
 /// The keys that set the budget, or may raise its default.
-const BUDGET_KEYS: [&str; 4] =
-    ["memory_budget", "watch_history_bytes", "max_command_bytes", "max_backlog_bytes"];
+const BUDGET_KEYS: [&str; 5] = [
+    "memory_budget",
+    "watch_history_bytes",
+    "max_command_bytes",
+    "max_backlog_bytes",
+    "max_subscriber_backlog_bytes",
+];
 
 /// The keys of `s3.credentialsSecret`. The last one is optional.
 pub const S3_VARIABLES: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];

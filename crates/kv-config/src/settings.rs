@@ -237,6 +237,12 @@ settings! {
         "Most bytes of requests and replies that wait for one Redis client which sends requests without reading the replies. Beyond it the client gets an error and is disconnected. Raise it for clients that send longer pipelines.";
     max_backlog_bytes: usize = "1GiB", "bytes, 1MiB to 1TiB", bytes(1 << 20, 1 << 40),
         "Most bytes of requests and replies that wait for all Redis clients of a node together. memory_budget limits them, too.";
+    max_subscriber_backlog_bytes: usize = "32MiB", "bytes, 0 for no limit of its own", bytes(0, 1 << 40),
+        "Most bytes of messages that wait for one subscriber. Beyond it the subscriber is disconnected, and misses messages. It is the hard limit of client-output-buffer-limit pubsub in Redis. max_client_backlog_bytes applies, too.";
+    soft_subscriber_backlog_bytes: usize = "8MiB", "bytes, 0 for no limit", bytes(0, 1 << 40),
+        "A subscriber is also disconnected if more bytes than this wait for it for soft_subscriber_backlog_ms.";
+    soft_subscriber_backlog_ms: Duration = "60000", "milliseconds, 0 to 365 days", milliseconds(0, 31_536_000_000),
+        "How long a subscriber may stay above soft_subscriber_backlog_bytes.";
     max_memory: usize = "0", "bytes, 0 for no limit", bytes(0, 1 << 46),
         "Most memory for keys and values. At the limit the leader refuses commands that may need more, and accepts those that remove keys. Nothing is evicted unless maxmemory_policy asks for it. A node needs 1.5 times this, and memory_budget, and 72 MiB. If the key is left out in a container, it follows the memory limit of the cgroup. Equal on all nodes of a shard, because the value of the leader applies.", equal in Shard;
     memory_budget: usize = "0", "bytes, at least 8MiB; 0 follows max_memory", bytes(0, 1 << 46),
@@ -326,7 +332,11 @@ impl Settings {
         let history = raised(self.watch_history_bytes, usual.watch_history_bytes);
         let command = raised(self.max_command_bytes, usual.max_command_bytes);
         let backlogs = raised(self.max_backlog_bytes, usual.max_backlog_bytes);
-        (8 * history.max(command)).max(2 * backlogs)..=usize::MAX
+        let subscriber = match self.max_subscriber_backlog_bytes {
+            0 => self.max_client_backlog_bytes,
+            bytes => raised(bytes, usual.max_subscriber_backlog_bytes),
+        };
+        (8 * history.max(command)).max(2 * backlogs).max(3 * subscriber)..=usize::MAX
     }
 
     /// Bytes that the answers to one call may take.

@@ -9,6 +9,8 @@ pub(crate) struct Tls {
     pub(crate) port: u16,
     /// The last value of each setting, by its name without `tls-`.
     values: BTreeMap<String, String>,
+    /// The error for the last value of a setting, if a port with TLS cannot meet that value.
+    pub(crate) refusals: BTreeMap<String, Option<String>>,
 }
 
 impl Tls {
@@ -37,12 +39,6 @@ impl Tls {
             return Err("tls-port needs tls-ca-cert-file, or tls-auth-clients no");
         } else if self.port == plain_port {
             return Err("tls-port and port are the same. Set port 0, or choose another one");
-        } else if value("key-file-pass").is_some() {
-            return Err(
-                "tls-key-file-pass is refused. Remove it, and decrypt the key: openssl pkey -in KEY -out NEW",
-            );
-        } else if value("auth-clients-user").is_some_and(|field| !field.eq_ignore_ascii_case("off")) {
-            return Err("tls-auth-clients-user is refused. Remove it, and let clients log in with AUTH");
         }
         let mut keys = vec![
             ("resp_tls_port", self.port.to_string()),
@@ -51,10 +47,20 @@ impl Tls {
             ("resp_tls_clients", clients),
         ];
         keys.extend(roots);
-        let versions = value("protocols").map(|names| names.to_ascii_lowercase()).unwrap_or_default();
-        if versions.contains("tlsv1.3") && !versions.contains("tlsv1.2") {
+        if self.is_v13_only() {
             keys.push(("resp_tls_v13_only", "on".to_owned()));
         }
         Ok(keys)
+    }
+
+    /// Returns the errors for the settings that the port cannot meet.
+    pub(crate) fn refusals(&self) -> impl Iterator<Item = String> {
+        let applies = |name: &str| self.port != 0 && !(name == "tls-ciphers" && self.is_v13_only());
+        self.refusals.iter().filter(move |(name, _)| applies(name)).filter_map(|(_, error)| error.clone())
+    }
+
+    fn is_v13_only(&self) -> bool {
+        let versions = self.values.get("protocols").map(|names| names.to_ascii_lowercase());
+        versions.is_some_and(|names| names.contains("tlsv1.3") && !names.contains("tlsv1.2"))
     }
 }

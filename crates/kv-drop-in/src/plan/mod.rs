@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kv_config::redis::{self, Action};
+use kv_config::settings::Settings;
 use kv_config::stored::{CHANNELS_SETTING, MEMORY_SETTING, Stored, stored_setting};
 use kv_config::{self, Config, ENVIRONMENT_PREFIX, Origin, Password, quote};
 use kv_listeners::resp::memory;
@@ -38,6 +39,10 @@ const SAVE_POINTS: &str = "3600 1 300 100 60 10000";
 /// for a key.
 const MAX_COMMAND_BYTES: u64 = 32 << 20;
 const MAX_VALUE_BYTES: u64 = 31 << 20;
+
+/// The largest values of the keys for backlogs.
+const MAX_BACKLOG_BYTES: u64 = 1 << 40;
+const MAX_BACKLOG_SECONDS: u64 = 365 * 86_400;
 
 /// Most declared users. More is an error: the time to apply them grows with the square.
 const MAX_USERS: usize = 1000;
@@ -157,7 +162,8 @@ impl Plan {
         plan.set("strict_ports", "on");
         plan.set("log_file", "/dev/stdout");
         plan.set("protected_mode", "on");
-        let problems: Vec<String> = directives.iter().filter_map(|it| plan.apply(it).err()).collect();
+        let mut problems: Vec<String> = directives.iter().filter_map(|it| plan.apply(it).err()).collect();
+        problems.extend(plan.tls.refusals());
         if !problems.is_empty() {
             return Err(problems.join("\n"));
         }
@@ -380,6 +386,7 @@ impl Plan {
         let source = if is_flag { origin.to_string() } else { format!("{origin}: {name}") };
         let joined = String::from_utf8_lossy(&values.join(&b' ')).into_owned();
         self.tls.note(name, &joined);
+        let refusal = || format!("{source} is refused. {advice}");
         match action {
             Action::Translate => {
                 let before = self.keys.clone();
@@ -389,8 +396,12 @@ impl Plan {
             }
             Action::Ignore if values.is_empty() => return Err(format!("{source}: needs a value")),
             Action::Ignore => _ = self.ignored.insert(name.replace('_', "-")),
-            Action::RefuseUnless(harmless) if joined.eq_ignore_ascii_case(harmless) => {}
-            Action::Refuse | Action::RefuseUnless(_) => return Err(format!("{source} is refused. {advice}")),
+            Action::RefuseUnless(_, is_met) if is_met(&joined.to_ascii_lowercase()) => {}
+            Action::Refuse | Action::RefuseUnless(..) => return Err(refusal()),
+            Action::RefuseWithTls(_, is_met) => {
+                let error = (!is_met(&joined.to_ascii_lowercase())).then(refusal);
+                self.tls.refusals.insert(name.clone(), error);
+            }
         }
         Ok(())
     }
@@ -400,6 +411,8 @@ impl Plan {
             return self.declare(values);
         } else if name == "rename-command" {
             return self.rename(values);
+        } else if name == "client-output-buffer-limit" {
+            return self.limit_output(&String::from_utf8_lossy(&values.join(&b' ')));
         }
         let has_several =
             matches!(name, "save" | "bind" | "tls-protocols" | "shutdown-on-sigint" | "shutdown-on-sigterm");
@@ -459,6 +472,7 @@ impl Plan {
                 self.set("max_value_bytes", &bytes.to_string());
                 self.set("max_command_bytes", &command.to_string());
             }
+            "client-query-buffer-limit" => self.raise_backlog(size(value)?),
             "maxclients" => self.set("max_connections", &number(value)?.min(1_000_000).to_string()),
             "timeout" => self.set("idle_timeout_ms", &format!("{}s", number(value)?.min(86_400))),
             "tcp-keepalive" => self.set("keepalive_ms", &format!("{}s", number(value)?.min(32_767))),
@@ -478,12 +492,56 @@ impl Plan {
                 let is_wanted = choice(value, ["no", "auto", "systemd", "upstart"])? > 0;
                 self.is_supervised = is_wanted && std::env::var_os("NOTIFY_SOCKET").is_some();
             }
+            "commandlog-execution-slower-than" => self.translate("slowlog-log-slower-than", values)?,
+            "commandlog-slow-execution-max-len" => self.translate("slowlog-max-len", values)?,
             _ => {
                 let (name, value) = stored_setting(name, Some(value))?;
                 self.settings.insert(name, value);
             }
         }
         Ok(())
+    }
+
+    /// Applies `client-output-buffer-limit`. Each class of clients has a hard limit, a soft limit,
+    /// and the seconds for which a client may exceed the soft one.
+    fn limit_output(&mut self, value: &str) -> Result<(), String> {
+        let words = Vec::from_iter(value.split_whitespace());
+        let (classes @ [_, ..], []) = words.as_chunks() else {
+            return Err("takes a class, two sizes and seconds, such as pubsub 32mb 8mb 60".to_owned());
+        };
+        for [class, hard, soft, seconds] in classes {
+            let [hard, soft] = [size(hard)?, size(soft)?].map(|bytes| bytes.min(MAX_BACKLOG_BYTES));
+            let seconds = number(seconds)?.min(MAX_BACKLOG_SECONDS);
+            // A replica that falls behind gets a full copy, and loses nothing.
+            if choice(class, ["normal", "pubsub", "replica", "slave"])? < 2 {
+                self.raise_backlog(hard);
+            }
+            if class.eq_ignore_ascii_case("pubsub") {
+                self.set_unless_usual("max_subscriber_backlog_bytes", hard, 32 << 20);
+                self.set_unless_usual("soft_subscriber_backlog_bytes", soft, 8 << 20);
+                self.set_unless_usual("soft_subscriber_backlog_ms", seconds * 1000, 60_000);
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets at least `bytes` wait for one client.
+    fn raise_backlog(&mut self, bytes: u64) {
+        let bytes = bytes.min(MAX_BACKLOG_BYTES);
+        let usual = Settings::default();
+        for (key, usual) in [
+            ("max_client_backlog_bytes", usual.max_client_backlog_bytes),
+            ("max_backlog_bytes", usual.max_backlog_bytes),
+        ] {
+            if bytes > self.keys.get(key).and_then(|own| own.parse().ok()).unwrap_or(usual as u64) {
+                self.set(key, &bytes.to_string());
+            }
+        }
+    }
+
+    /// Sets a key, or leaves it out of the conf file if `value` is its default.
+    fn set_unless_usual(&mut self, key: &str, value: u64, usual: u64) {
+        if value == usual { _ = self.keys.remove(key) } else { self.set(key, &value.to_string()) }
     }
 
     /// An empty value means no file. `./` keeps a name such as `none` a file.

@@ -68,6 +68,66 @@ fn what_would_be_less_safe_is_refused_with_its_line() {
 }
 
 #[test]
+fn the_limits_of_client_buffers_apply() {
+    let limits = |text: &str| {
+        let settings = plan(text).unwrap().config().unwrap().settings;
+        let sizes = [
+            settings.max_subscriber_backlog_bytes,
+            settings.soft_subscriber_backlog_bytes,
+            settings.max_client_backlog_bytes,
+        ];
+        (sizes.map(|bytes| bytes >> 20), settings.soft_subscriber_backlog_ms.as_secs())
+    };
+    assert_eq!(limits("client-output-buffer-limit pubsub 1gb 256mb 600"), ([1024, 256, 1024], 600));
+    assert_eq!(limits("client-output-buffer-limit \"normal 2gb 0 0 PUBSUB 0 0 0\""), ([0, 0, 2048], 0));
+    assert_eq!(limits("client-query-buffer-limit 1gb\nclient-query-buffer-limit 1mb"), ([32, 8, 1024], 60));
+    for bad in ["pubsub 1mb 1mb", "others 0 0 0", "pubsub much 0 0"] {
+        assert!(plan(&format!("client-output-buffer-limit {bad}")).is_err(), "{bad}");
+    }
+}
+
+#[test]
+fn values_that_a_node_meets_anyway_change_nothing() {
+    let text = "client-output-buffer-limit normal 0 0 0\nclient-output-buffer-limit replica 256mb 64mb 60\n\
+                client-output-buffer-limit pubsub 32mb 8mb 60\naof-timestamp-enabled no\nlocale-collate \"\"\n\
+                stream-idmp-duration 100\nsocket-mark-id 0\nunixsocketgroup \"\"\ntls-ciphers RC4\n\
+                stop-writes-on-bgsave-error yes\nactiverehashing yes";
+    assert_eq!(plan(text).unwrap().conf(), plan("").unwrap().conf());
+}
+
+#[test]
+fn a_setting_that_protects_something_is_refused_if_a_node_cannot_meet_it() {
+    const TLS: &str = "tls-port 1\ntls-cert-file a\ntls-key-file b\ntls-auth-clients no";
+    let refusal = |line: &str| {
+        let directives = read(&[("f", format!("{line}\n{TLS}").as_bytes())], &["f"]).unwrap();
+        Plan::new(&directives).err()
+    };
+    for line in [
+        "unixsocketgroup wheel",
+        "aof-timestamp-enabled yes",
+        "stream-idmp-duration 101",
+        "socket-mark-id 7",
+        "locale-collate de_DE.UTF-8",
+        "tls-key-file-pass hunter2",
+        "tls-auth-clients-user CN",
+        "tls-ciphersuites TLS_AES_256_GCM_SHA384",
+        "tls-ciphers ECDHE-RSA-AES256-GCM-SHA384",
+        "tls-ciphers HIGH:!CHACHA20",
+    ] {
+        let name = line.split(' ').next().unwrap();
+        assert!(refusal(line).is_some_and(|it| it.starts_with(&format!("f:1: {name} is refused"))), "{line}");
+    }
+    for line in [
+        "tls-ciphers DEFAULT:!MEDIUM",
+        "tls-ciphers ECDHE+AESGCM:ECDHE+CHACHA20:!aNULL",
+        "tls-ciphers RC4\ntls-protocols TLSv1.3",
+        "tls-ciphersuites TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256:TLS_AES_128_GCM_SHA256",
+    ] {
+        assert_eq!(refusal(line), None, "{line}");
+    }
+}
+
+#[test]
 fn every_row_that_is_translated_has_a_translation() {
     for name in redis::translated().filter(|name| *name != "include") {
         let result = plan(&format!("{name} 1"));

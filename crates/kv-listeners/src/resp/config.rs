@@ -38,6 +38,13 @@ pub struct Config {
     /// Most bytes of requests and replies that wait, in total, for all clients which send without
     /// reading.
     pub max_backlog_bytes: usize,
+    /// Most bytes of messages that wait for one subscriber; 0 is no limit.
+    pub max_subscriber_backlog_bytes: usize,
+    /// Most bytes that wait for one subscriber for longer than `soft_subscriber_backlog_time`; 0
+    /// is no limit.
+    pub soft_subscriber_backlog_bytes: usize,
+    /// How long a subscriber may stay above `soft_subscriber_backlog_bytes`.
+    pub soft_subscriber_backlog_time: Duration,
 }
 
 impl Default for Config {
@@ -53,6 +60,9 @@ impl Default for Config {
             min_bytes_per_second: 16 * 1024,
             max_client_backlog_bytes: 512 * 1024 * 1024,
             max_backlog_bytes: 1024 * 1024 * 1024,
+            max_subscriber_backlog_bytes: 32 * 1024 * 1024,
+            soft_subscriber_backlog_bytes: 8 * 1024 * 1024,
+            soft_subscriber_backlog_time: Duration::from_secs(60),
         }
     }
 }
@@ -69,7 +79,8 @@ impl Config {
     }
 }
 
-/// They grow with the round trip: on a far link, TCP needs many for the first large value.
+/// The timeouts of requests. They grow with the round trip time, because on a far link TCP needs
+/// many round trips for the first large value.
 pub(super) struct Timeouts {
     node: Arc<NodeApi>,
     request: Duration,

@@ -20,6 +20,15 @@ pub(super) fn fit_into_container(settings: &mut Settings, container_bytes: u64) 
     if memory == 0 {
         return;
     }
+    let usual = Settings::default().max_subscriber_backlog_bytes;
+    if settings.max_memory == 0 && settings.max_subscriber_backlog_bytes != usual {
+        // A larger backlog for subscribers must not lower the limit of the data.
+        let own = std::mem::replace(&mut settings.max_subscriber_backlog_bytes, usual);
+        fit_into_container(settings, container_bytes);
+        settings.memory_budget = budget_bytes(settings, settings.max_memory);
+        settings.max_subscriber_backlog_bytes = own;
+        return;
+    }
     let given = (settings.max_memory, settings.memory_budget);
     // In a small container the data still gets an eighth, at the cost of the budget.
     let least_data = memory.div_ceil(8);
@@ -93,6 +102,14 @@ mod tests {
         let mut settings = Config::parse(Path::new("t.conf"), &text, [], []).unwrap().0.settings;
         fit_into_container(&mut settings, container << 20);
         (settings.max_memory >> 20, budget_bytes(&settings, settings.max_memory) >> 20)
+    }
+
+    #[test]
+    fn a_larger_backlog_for_subscribers_gets_only_the_memory_that_the_data_leaves() {
+        let raised = "max_subscriber_backlog_bytes=512MiB";
+        assert_eq!(limits(1024, raised), limits(1024, ""));
+        assert_eq!(limits(8192, &format!("{raised}\nmax_memory=100MiB")), (100, 1536));
+        assert_eq!(limits(1024, &format!("{raised}\nmax_memory=100MiB")), (100, 802));
     }
 
     #[test]

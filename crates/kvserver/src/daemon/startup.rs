@@ -244,7 +244,9 @@ fn open_resp(
         keepalive: Some(settings.keepalive_ms).filter(|time| !time.is_zero()),
         max_client_backlog_bytes: settings.max_client_backlog_bytes,
         max_backlog_bytes: settings.max_backlog_bytes,
-
+        max_subscriber_backlog_bytes: settings.max_subscriber_backlog_bytes,
+        soft_subscriber_backlog_bytes: settings.soft_subscriber_backlog_bytes,
+        soft_subscriber_backlog_time: settings.soft_subscriber_backlog_ms,
         ..resp::Config::default()
     };
 

@@ -173,7 +173,7 @@ impl Orphans {
         self.metrics.not_given_back.increment();
         tracing::warn!(
             target: "kvserver::resp::push::orphans",
-            key = request.first_key(),
+            slot = request.first_slot(),
             problem,
             "an undelivered reply was not given back"
         );

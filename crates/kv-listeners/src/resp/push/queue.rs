@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Write as _;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::{Fiber, FiberBuilder, JoinHandle, time};
@@ -32,11 +32,6 @@ const BLOCK_BYTES: usize = 64 * 1024;
 
 /// A client with less in its push queue is not cut off because of what waits for others.
 const SPARED_BYTES: usize = 1024 * 1024;
-
-/// Redis' hard limit on the output that waits for a subscriber. [`LASTING_BYTES`] is the soft
-/// limit.
-const MESSAGE_BYTES: usize = 32 << 20;
-const LASTING_BYTES: (usize, Duration) = (8 << 20, Duration::from_secs(60));
 
 /// The subscribers of a message of this length or more share one copy.
 const SHARED_BYTES: usize = 8 * 1024;
@@ -88,7 +83,7 @@ struct Waiting {
     shared_bytes: usize,
     /// The charge for its own blocks, and its stake in the shared ones.
     charges: Option<(Charge, Charge)>,
-    /// Since when the bytes are more than [`LASTING_BYTES`].
+    /// Since when `bytes` has exceeded the soft limit for subscribers.
     full_since: Option<Instant>,
     /// Nothing is sent while the leader has yet to count new subscriptions.
     is_corked: bool,
@@ -246,11 +241,14 @@ impl PushQueue {
                 return None;
             }
             let together = waiting.bytes + length;
-            waiting.full_since = (together > LASTING_BYTES.0).then(|| waiting.full_since.unwrap_or(now));
-            let is_slow = together > MESSAGE_BYTES
-                || waiting.full_since.is_some_and(|since| now > since + LASTING_BYTES.1);
+            let exceeds = |limit: usize| (1..together).contains(&limit);
+            waiting.full_since =
+                exceeds(config.soft_subscriber_backlog_bytes).then(|| waiting.full_since.unwrap_or(now));
+            let is_slow = exceeds(config.max_subscriber_backlog_bytes)
+                || waiting.full_since.is_some_and(|since| now > since + config.soft_subscriber_backlog_time);
+            // Subscribers share their large messages, so the budget limits their sum.
             if together > config.max_client_backlog_bytes
-                || (together > SPARED_BYTES && all > config.max_backlog_bytes)
+                || (together > SPARED_BYTES && all > config.max_backlog_bytes && !waiting.is_subscribed)
                 || (is_slow && kind == Kind::Push && waiting.is_subscribed)
             {
                 return Some(true);
@@ -318,10 +316,14 @@ impl PushQueue {
     /// Sends what is added until nothing follows, or until the client is too slow.
     fn send(&self, mut stream: &Stream) {
         loop {
-            let (blocks, mut waits, state) = self.waiting.lock(|waiting| match waiting.state {
-                _ if waiting.is_moving => (VecDeque::new(), BTreeMap::new(), State::Complete),
-                State::Open if waiting.is_corked => Default::default(),
-                state => (std::mem::take(&mut waiting.blocks), std::mem::take(&mut waiting.waits), state),
+            let mut is_subscribed = false;
+            let (blocks, mut waits, state) = self.waiting.lock(|waiting| {
+                is_subscribed = waiting.is_subscribed;
+                match waiting.state {
+                    _ if waiting.is_moving => (VecDeque::new(), BTreeMap::new(), State::Complete),
+                    State::Open if waiting.is_corked => Default::default(),
+                    state => (std::mem::take(&mut waiting.blocks), std::mem::take(&mut waiting.waits), state),
+                }
             });
             if blocks.is_empty() {
                 if matches!(state, State::Complete | State::Broken) {
@@ -332,7 +334,8 @@ impl PushQueue {
             }
             for (index, block) in blocks.into_iter().enumerate() {
                 let timeout = self.push_queues.config.time_to_send(block.bytes().len());
-                stream.set_write_deadline(Some(time::now() + timeout));
+                // As in Redis, a subscriber may pause for as long as its backlog is within the limits.
+                stream.set_write_deadline((!is_subscribed).then(|| time::now() + timeout));
                 if stream.write_all(block.bytes()).and_then(|()| stream.flush()).is_err() {
                     self.give_up();
                     return self.fiber.cancel();
@@ -502,14 +505,17 @@ impl PushHandle {
     /// Shows nothing more, and waits until the client has taken everything. False if it does not.
     pub(in crate::resp) fn finish(mut self) -> bool {
         self.monitors.remove(self.push_queue.connection);
-        self.push_queue.waiting.lock(|waiting| {
+        let bytes = self.push_queue.waiting.lock(|waiting| {
             if waiting.state != State::Broken {
                 waiting.state = State::Complete;
             }
+            waiting.bytes
         });
         self.push_queue.changed.notify_one();
         let sender = self.sender.take().expect("it is there until the feed ends");
-        sender.join().is_ok() && self.push_queue.waiting.lock(|waiting| waiting.state) == State::Complete
+        let has_ended = sender.join_timeout(self.push_queue.push_queues.config.time_to_send(bytes));
+        matches!(has_ended, Ok(Ok(())))
+            && self.push_queue.waiting.lock(|waiting| waiting.state) == State::Complete
     }
 }
 

@@ -142,10 +142,10 @@ impl BlockingRequest {
         departures::has_left(&self.registrar.blocked.sockets, self.number)
     }
 
-    /// For logs.
-    pub(in crate::resp) fn first_key(&self) -> Option<String> {
+    /// Returns the slot of the first key, for the log, which shows no names of keys.
+    pub(in crate::resp) fn first_slot(&self) -> Option<u16> {
         let key = blocking::awaited_keys(&self.call.words).next()?;
-        Some(key.escape_ascii().to_string())
+        Some(kv_protocol::slots::slot(&key))
     }
 
     /// Waits for the reply.
