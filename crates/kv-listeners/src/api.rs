@@ -139,6 +139,13 @@ pub trait Cluster {
 
     fn leads(&self) -> bool;
 
+    /// Holds the writes of all callers until `until`, whenever this node leads. Returns whether it
+    /// leads, and has applied the earlier writes by `deadline`.
+    fn pause_writes(&self, until: Instant, deadline: Instant) -> bool;
+
+    /// Ends [`Cluster::pause_writes`].
+    fn end_pause(&self);
+
     /// Whether the node sends its clients away, before it stops.
     fn is_draining(&self) -> bool;
 

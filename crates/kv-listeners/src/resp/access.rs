@@ -29,7 +29,7 @@ use super::config::Timeouts;
 use super::decode::Limits;
 use super::denials::Denials;
 use super::pipeline::Pipeline;
-use super::reply::error_text;
+use super::reply::ErrorLine;
 use crate::api::NodeApi;
 
 /// What the client of another machine gets in protected mode. Redis' error begins in the same
@@ -37,10 +37,12 @@ use crate::api::NodeApi;
 const DENIED: &str = "DENIED kvserver is running in protected mode because no password is set. Clients of other machines are refused. Set password or password_file in the configuration file, use TLS with tls_clients=all, or set protected_mode=off if all who reach this port may read and write.";
 
 /// What a client gets instead of a refusal while the node does not know the users.
-pub(super) const NOT_READY: &str = "LOADING kvserver is starting: this node does not know the users yet, and no other node reports them. Try again later.";
+pub(super) const NOT_READY: ErrorLine = ErrorLine::transient(
+    "LOADING kvserver is starting: this node does not know the users yet, and no other node reports them. Try again later.",
+);
 
 /// What clients get until a node that runs as `redis-server` has its users and its keys.
-pub(super) const LOADING: &str = "LOADING Redis is loading the dataset in memory";
+pub(super) const LOADING: ErrorLine = ErrorLine::transient("LOADING Redis is loading the dataset in memory");
 
 pub(super) const NO_AUTH: &str = "NOAUTH Authentication required.";
 
@@ -123,8 +125,8 @@ pub(super) enum Rejection {
     WrongPassword,
     /// It has named no user, and `default` has no password.
     NoPassword,
-    /// The node cannot decide now. The text is the error for the client.
-    Undecided(String),
+    /// The node cannot decide now. The client gets this error.
+    Undecided(ErrorLine),
 }
 
 impl Login {
@@ -170,9 +172,8 @@ impl Login {
         if knew_users && let Ok(login) = judge(access.users()) {
             return Ok(Login { is_provisional: true, ..login });
         }
-        pipeline.fail();
         let is_starting = !knew_users && error.is_transient();
-        Err(Rejection::Undecided(if is_starting { NOT_READY.to_owned() } else { error_text(&error) }))
+        Err(Rejection::Undecided(if is_starting { NOT_READY } else { error.into() }))
     }
 
     /// Whether the client still has to log in.
@@ -325,18 +326,18 @@ impl Access {
     ///
     /// # Errors
     /// What the client gets if it may not.
-    pub(super) fn admit(&self, ip: IpAddr) -> Result<(), &'static str> {
+    pub(super) fn admit(&self, ip: IpAddr) -> Result<(), ErrorLine> {
         let is_protected = self.is_protected.load(Ordering::Relaxed);
         let is_current = self.node.knows_users();
         if welcomes(is_protected, ip, &self.users()) {
             return Ok(());
         } else if is_current {
-            return Err(DENIED);
+            return Err(DENIED.into());
         }
         // `default` may have got a password that this node does not know yet.
         match self.users_for_login(time::now() + self.timeouts.request()) {
             Ok(users) if welcomes(is_protected, ip, &users) => Ok(()),
-            Ok(_) => Err(DENIED),
+            Ok(_) => Err(DENIED.into()),
             Err(_) => Err(NOT_READY),
         }
     }

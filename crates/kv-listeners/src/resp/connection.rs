@@ -73,6 +73,7 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
     let has_users = server.lifecycle.await_users();
     let login = Login::new(&server.access);
     connection.data.note_login(&login);
+    let account = server.budget.client();
     let mut client = ClientConnection {
         server,
         stream,
@@ -95,7 +96,7 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         output: Output::new(),
         first_error: None,
         replies: Replies::Sent,
-        session: Session::new(login),
+        session: Session::new(login, account.clone()),
         has_newest_users: false,
         knew_users: false,
         users_view: permit::UsersView::default(),
@@ -105,12 +106,12 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         outage: None,
         resend: resend::Resend::default(),
         is_monitoring: false,
-        memory: memory::Memory::new(server.budget.client()),
+        memory: memory::Memory::new(account),
     };
     server.node.add_client(connection.id, stream.share());
     let admitted = if has_users { server.access.admit(connection.peer.ip()) } else { Err(access::LOADING) };
     if let Err(refusal) = admitted {
-        client.output.error(refusal);
+        client.output.error(refusal.text());
         client.session.quit = true;
     }
     // `Disconnected` needs no handling: every request that can get a reply has got one.
@@ -238,7 +239,7 @@ impl ClientConnection<'_> {
                 if self.is_stranger() && self.session.login.is_undecided(&self.server.access) {
                     // The client may need no password, and then the limits before a login would not
                     // apply.
-                    text = access::NOT_READY.to_owned();
+                    text = access::NOT_READY.text().to_owned();
                 } else if self.is_stranger() {
                     // These are the error texts of Redis, which show that the client has not logged
                     // in.

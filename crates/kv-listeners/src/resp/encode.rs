@@ -192,12 +192,6 @@ impl Output {
         Mark { buffer: self.buffer.len(), large: self.large.len(), errors: self.errors.len() }
     }
 
-    /// The code of the first error after `mark`.
-    #[inline]
-    pub(super) fn first_code_since(&self, mark: Mark) -> Option<&str> {
-        self.errors.get(mark.errors).map(|error| &*error.code)
-    }
-
     /// Drops what was appended after `mark`.
     pub(super) fn truncate(&mut self, mark: Mark) {
         self.buffer.truncate(mark.buffer);

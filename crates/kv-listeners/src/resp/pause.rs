@@ -1,4 +1,5 @@
 //! `CLIENT PAUSE`: the commands of this node's clients wait for a time.
+//! `local/pausing.rs` begins the pause at all nodes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -8,9 +9,9 @@ use fiber_runtime::time;
 
 #[derive(Default)]
 pub(super) struct Pause {
-    /// For a quick look. Relaxed: `state` decides.
+    /// Whether `state` may have a pause. Relaxed, because `state` decides.
     is_on: AtomicBool,
-    /// Its end, and whether reads wait as well.
+    /// The end of the pause, and whether reads wait as well.
     state: Spin<Option<(Instant, bool)>>,
     ended: Notify,
 }

@@ -8,14 +8,26 @@
 //! ```
 //!
 //! So a pipeline waits for a leader once, and it has no hole: a client that retries the refused
-//! requests keeps their order.
+//! requests keeps their order. A failed pipeline also keeps its database and its user, so a retry
+//! runs where the first attempt would have run.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_protocol::command::{Error, Refusal};
 
 use super::config::Timeouts;
+use super::reply::ErrorLine;
+
+/// The silence that ends a long pipeline.
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
+
+/// The silence that ends a long pipeline which has [missed a change](Pipeline::miss_change).
+const LONG_PAUSE: Duration = Duration::from_secs(1);
+
+/// This many requests that arrive together are one client's pipeline, whose next piece is worth a
+/// wait. Fewer requests may be those of many tasks that share the connection, and never pause.
+const BULK_REQUESTS: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) enum Pipeline {
@@ -24,11 +36,21 @@ pub(super) enum Pipeline {
     Waiting {
         deadline: Instant,
     },
-    /// Each request that needs the cluster gets `error` at once.
-    Failed {
-        error: Error,
-        since: Instant,
-    },
+    Failed(Failure),
+}
+
+/// The state of a pipeline whose rest is refused.
+#[derive(Debug)]
+pub(super) struct Failure {
+    /// What each request that needs the cluster gets at once.
+    error: Error,
+    pub(super) since: Instant,
+    /// Whether the pipeline has failed because its client has closed the connection.
+    is_abandoned: bool,
+    /// The silence that ends the pipeline once it has missed a change, and zero before that.
+    silence: Duration,
+    /// The requests since the node has last found no input.
+    requests: usize,
 }
 
 impl Pipeline {
@@ -55,7 +77,7 @@ impl Pipeline {
             }
             Pipeline::Waiting { deadline } if time::now() < *deadline => Ok(*deadline),
             Pipeline::Waiting { .. } => Err(Error::refused(Refusal::DeadlineExceeded)),
-            Pipeline::Failed { error, .. } => Err(error.clone()),
+            Pipeline::Failed(failure) => Err(failure.error.clone()),
         }
     }
 
@@ -73,13 +95,64 @@ impl Pipeline {
     /// Notes the answer to a request: its error, if it has one.
     pub(super) fn note(&mut self, error: Option<&Error>) {
         match error {
-            // The others are redirected, too.
+            // The later requests are redirected, too.
             Some(error @ Error::NotExecuted { reason: Refusal::NotLeader, .. }) => {
                 self.fail_with(error.clone())
             }
             Some(error) if error.is_transient() => self.fail(),
             _ => self.renew(),
         }
+    }
+
+    /// Notes the error that a request gets. A transient one fails the rest of the pipeline.
+    pub(super) fn note_line(&mut self, line: &ErrorLine) {
+        if line.is_transient() {
+            self.fail();
+        }
+    }
+
+    /// Refuses the rest, because a request such as `SELECT` was refused on which the rest depends.
+    /// To end such a pipeline too early would send writes to the wrong database.
+    pub(super) fn miss_change(&mut self) {
+        self.fail();
+        if let Pipeline::Failed(failure) = self {
+            failure.silence = failure.silence.max(PAUSE);
+        }
+    }
+
+    pub(super) fn has_missed_change(&self) -> bool {
+        matches!(self, Pipeline::Failed(failure) if !failure.silence.is_zero())
+    }
+
+    /// Refuses the rest, because the client has closed the connection during a wait.
+    pub(super) fn abandon(&mut self) {
+        let had_failed = self.failure().is_some();
+        self.fail();
+        if let Pipeline::Failed(failure) = self {
+            failure.is_abandoned |= !had_failed;
+        }
+    }
+
+    pub(super) fn is_abandoned(&self) -> bool {
+        matches!(self, Pipeline::Failed(failure) if failure.is_abandoned)
+    }
+
+    /// Notes a batch of a failed pipeline. `is_long` says that the batch is a part of long input.
+    #[inline]
+    pub(super) fn note_batch(&mut self, requests: usize, is_long: bool) {
+        if let Pipeline::Failed(failure) = self {
+            failure.requests += requests;
+            if is_long && !failure.silence.is_zero() {
+                failure.silence = LONG_PAUSE;
+            }
+        }
+    }
+
+    /// Notes that the input has run out. Returns how long a failed pipeline waits for more.
+    pub(super) fn note_drained(&mut self) -> Duration {
+        let Pipeline::Failed(failure) = self else { return Duration::ZERO };
+        let is_bulk = std::mem::take(&mut failure.requests) >= BULK_REQUESTS;
+        failure.silence.max(if is_bulk { PAUSE } else { Duration::ZERO })
     }
 
     /// Gives the next request a new deadline: there was progress, or a wait for the client's sake.
@@ -97,12 +170,19 @@ impl Pipeline {
     fn fail_with(&mut self, error: Error) {
         if self.failure().is_none() {
             tracing::debug!(target: "kvserver::resp::pipeline", "the rest of a pipeline is refused");
-            *self = Pipeline::Failed { error, since: time::now() };
+            let since = time::now();
+            *self = Pipeline::Failed(Failure {
+                error,
+                since,
+                is_abandoned: false,
+                silence: Duration::ZERO,
+                requests: 0,
+            });
         }
     }
 
     /// The error for the rest, if that is refused.
     pub(super) fn failure(&self) -> Option<&Error> {
-        if let Pipeline::Failed { error, .. } = self { Some(error) } else { None }
+        if let Pipeline::Failed(failure) = self { Some(&failure.error) } else { None }
     }
 }

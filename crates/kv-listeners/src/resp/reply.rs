@@ -1,28 +1,94 @@
-//! Answers of the node to replies of the protocol.
+//! Turns the answers of the node into replies of the protocol.
+
+use std::borrow::Cow;
 
 use kv_protocol::command::{Error, Refusal, Reply};
 use kv_store::redis::Spec;
 use kv_store::redis::monitor::Line;
 
+use super::access::Login;
 use super::encode::{Output, Version};
 
 /// The answer of the node to a program.
 pub(super) type Answer = Result<Reply, Error>;
 
+/// An error for a client. Its variant decides what happens to the rest of the client's pipeline:
+/// see [`Pipeline::note_line`](super::pipeline::Pipeline::note_line).
+#[derive(Clone, Debug)]
+pub(super) enum ErrorLine {
+    /// The request itself has failed, as with `WRONGTYPE` or `NOPERM`.
+    Final(Cow<'static, str>),
+    /// The client must send the request to another node.
+    Moved(String),
+    /// The node cannot serve the request now, so the client may send it again.
+    Transient(Cow<'static, str>),
+}
+
+impl ErrorLine {
+    pub(super) const fn transient(text: &'static str) -> ErrorLine {
+        ErrorLine::Transient(Cow::Borrowed(text))
+    }
+
+    pub(super) fn is_transient(&self) -> bool {
+        matches!(self, ErrorLine::Transient(_))
+    }
+
+    /// The code and the message.
+    pub(super) fn text(&self) -> &str {
+        match self {
+            ErrorLine::Final(text) | ErrorLine::Transient(text) => text,
+            ErrorLine::Moved(text) => text,
+        }
+    }
+}
+
+impl From<&Error> for ErrorLine {
+    fn from(error: &Error) -> ErrorLine {
+        let text = error_text(error).into();
+        if error.is_transient() { ErrorLine::Transient(text) } else { ErrorLine::Final(text) }
+    }
+}
+
+impl From<Error> for ErrorLine {
+    fn from(error: Error) -> ErrorLine {
+        ErrorLine::from(&error)
+    }
+}
+
+impl From<String> for ErrorLine {
+    fn from(text: String) -> ErrorLine {
+        ErrorLine::Final(text.into())
+    }
+}
+
+impl From<&'static str> for ErrorLine {
+    fn from(text: &'static str) -> ErrorLine {
+        ErrorLine::Final(text.into())
+    }
+}
+
+/// The state of a connection that decides where its commands run, and as whom.
+pub(super) struct Standing {
+    pub(super) database: u8,
+    pub(super) login: Login,
+    pub(super) version: Version,
+}
+
 /// What the reply to `EXEC` needs beside the answer.
 pub(super) struct Transaction {
     pub(super) parts: Vec<Part>,
-    /// The database that the connection returns to if the transaction is not executed.
-    pub(super) database: u8,
+    /// What the connection returns to if the transaction is not executed. `None` if the transaction
+    /// has no command that changes it.
+    pub(super) before: Option<Box<Standing>>,
     /// What monitoring clients are shown with the reply: the commands, and at last `EXEC`.
     pub(super) shown: Vec<Line>,
 }
 
 /// The reply to one command of a transaction.
 pub(super) enum Part {
-    /// It is there already.
+    /// The connection has executed the command, and this is its reply.
     Here(Box<Output>),
-    /// It is the next one of the program.
+    /// The reply is the next one in the answer of the node.
     OfProgram(&'static Spec),
 }
 
@@ -93,7 +159,7 @@ pub(super) fn encode_transaction(
 /// `CLUSTERDOWN`, `TRYAGAIN` or `LOADING`, so these stand for commands that were not appended and
 /// for nothing else. A command whose fate is unknown gets a code that no client acts upon. The
 /// connection replaces the three codes if it is not safe to resend the whole pipeline.
-pub(super) fn error_text(error: &Error) -> String {
+fn error_text(error: &Error) -> String {
     match error {
         Error::NotExecuted { reason, .. } => {
             let code = match reason {

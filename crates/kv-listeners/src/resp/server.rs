@@ -24,7 +24,7 @@ use kv_store::redis::{NO_SUCH_DATABASE, Spec, session};
 use super::client::Client;
 use super::hold::HOLD;
 use super::local::hot_keys;
-use super::local::{connections, information, sentinel};
+use super::local::{connections, information, pausing, sentinel};
 use super::push::blocked::End;
 use super::push::redirects::INVALIDATE;
 use super::push::roll_call;
@@ -205,6 +205,10 @@ impl session::Listener for ForScripts {
         Some(information::text(&state, state.address, sections))
     }
 
+    fn last_save(&self) -> Option<u64> {
+        Some(self.state.upgrade()?.last_save())
+    }
+
     fn note_call(&self, spec: &Spec, took: Duration, has_failed: bool) {
         self.state
             .upgrade()
@@ -250,6 +254,7 @@ impl ServerHandle {
             [name, rest @ ..] if name == roll_call::REPORT => {
                 roll_call::answer(&self.state.registrar, rest).map(|()| counted(0))
             }
+            [name, order] if name == pausing::QUESTION => pausing::answer_node(&self.state, order),
             [name, order] if name == hot_keys::QUESTION => hot_keys::answer_node(&self.state, order),
             _ => connections::answer_node(&self.state, words),
         }

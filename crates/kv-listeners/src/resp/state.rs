@@ -84,6 +84,8 @@ pub(super) struct ServerState {
     pub(super) last_replies: Stop,
     /// The memory that the process had taken before it had data or clients.
     pub(super) startup_bytes: u64,
+    /// When the listener has started, in seconds since 1970.
+    started_at: u64,
     /// It differs for each start of a node. Tools notice a restart by it.
     pub(super) run_id: u64,
     /// The listener for plain clients.
@@ -189,6 +191,7 @@ impl ServerState {
             hold: Hold::default(),
             last_replies: Stop::default(),
             startup_bytes: kv_process::metrics::process::resident().anonymous_bytes,
+            started_at: kv_process::runtime::date::unix_time().as_secs(),
             run_id: fiber_runtime::random(),
             address,
             ports,
@@ -213,6 +216,12 @@ impl ServerState {
     /// How the commands of a port reach their shards.
     pub(super) fn port_of(&self, port: u16) -> Port {
         if self.ports.kind(port) == PortKind::Cluster { Port::Cluster } else { Port::Plain }
+    }
+
+    /// When the RDB file was written, in seconds since 1970. As in Redis, that is the time of the
+    /// start until the first save.
+    pub(super) fn last_save(&self) -> u64 {
+        self.rdb_file.as_ref().map_or(self.started_at, |file| file.status().saved_at)
     }
 
     /// The name of the policy of eviction.

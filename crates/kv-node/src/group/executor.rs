@@ -129,6 +129,8 @@ pub(super) fn run(group: &Group) {
         group.liveness.set_has_jobs(!is_idle);
         if group.holds_writes() {
             taken.extract_if(.., |job| job.is_held()).for_each(|job| job.finish(Err(JobError::Again)));
+        } else if group.paused_until().is_some() {
+            taken.extract_if(.., |job| job.changes_keys()).for_each(|job| job.finish(Err(JobError::Again)));
         }
         let mut jobs = Jobs::from_iter(taken.drain(..));
         while let Some(deadline) = jobs.iter().map(|job| job.head().deadline).max() {

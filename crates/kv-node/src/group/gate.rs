@@ -1,5 +1,5 @@
 //! `Gate`: holds the writes of all clients, at whichever port, while a node saves its keys for the
-//! last time.
+//! last time, and during `CLIENT PAUSE`.
 //!
 //! ```text
 //!   the node that stops            executor                        a client's write
@@ -15,17 +15,22 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use fiber_runtime::sync::Notify;
+use fiber_runtime::sync::{Notify, Spin};
+use fiber_runtime::time;
 use kv_protocol::command::Error;
 
 use super::Group;
-use super::operation::BackgroundTask;
+use super::operation::{BackgroundTask, Operation};
 use super::options::RequestOptions;
 
 #[derive(Default)]
 pub(super) struct Gate {
     /// Relaxed: the queue of the executor and `changed` order it.
     is_closed: AtomicBool,
+    /// Whether `paused_until` may be set. Relaxed, because that field decides.
+    may_be_paused: AtomicBool,
+    /// The end of a pause, which holds only the operations that change keys.
+    paused_until: Spin<Option<Instant>>,
     /// The gate has opened, or the group stops.
     pub(super) changed: Notify,
 }
@@ -38,6 +43,45 @@ impl Group {
     /// This node does not lead, or a write is in flight at `deadline`. Writes are held anyway.
     pub fn hold_writes(&self, deadline: Instant) -> Result<(), Error> {
         self.gate.is_closed.store(true, Ordering::Relaxed);
+        self.await_earlier_writes(deadline)
+    }
+
+    /// Holds the operations that [change keys](Operation::changes_keys) until
+    /// `until` or [`Group::end_pause`]. A pause in progress does not become shorter. Returns when
+    /// all earlier writes are applied. A held write is refused at its deadline.
+    ///
+    /// # Errors
+    /// This node does not lead, or a write is in flight at `deadline`. Writes are held anyway.
+    pub fn pause_writes(&self, until: Instant, deadline: Instant) -> Result<(), Error> {
+        self.gate.paused_until.lock(|own| {
+            *own = (*own).max(Some(until));
+            self.gate.may_be_paused.store(true, Ordering::Relaxed);
+        });
+        self.leading_term()?;
+        self.await_earlier_writes(deadline)
+    }
+
+    /// Ends the pause of [`Group::pause_writes`].
+    pub fn end_pause(&self) {
+        self.gate.paused_until.lock(|own| *own = None);
+        self.gate.changed.notify_all();
+    }
+
+    /// Returns the end of the pause, if there is one.
+    #[inline]
+    pub(super) fn paused_until(&self) -> Option<Instant> {
+        if !self.gate.may_be_paused.load(Ordering::Relaxed) {
+            return None;
+        }
+        let now = time::now();
+        self.gate.paused_until.lock(|own| {
+            own.take_if(|until| *until <= now);
+            self.gate.may_be_paused.store(own.is_some(), Ordering::Relaxed);
+            *own
+        })
+    }
+
+    fn await_earlier_writes(&self, deadline: Instant) -> Result<(), Error> {
         let answers = self.execute(&[BackgroundTask::Evict], RequestOptions::until(deadline))?;
         answers.into_iter().collect()
     }
@@ -52,12 +96,14 @@ impl Group {
         self.gate.is_closed.load(Ordering::Relaxed)
     }
 
-    /// Waits while writes are held, at most until `deadline`.
+    /// Waits while the gate holds `operations`, at most until `deadline`.
     #[cold]
-    pub(super) fn wait_at_gate(&self, deadline: Instant) {
+    pub(super) fn wait_at_gate<T: Operation>(&self, operations: &[T], deadline: Instant) {
         let changed = self.gate.changed.notified();
-        if self.holds_writes() && !self.is_stopping() {
-            changed.wait_until(deadline);
+        let paused_until = self.paused_until().filter(|_| operations.iter().any(T::changes_keys));
+        let until = if self.holds_writes() { Some(deadline) } else { paused_until };
+        if let Some(until) = until.filter(|_| !self.is_stopping()) {
+            changed.wait_until(until.min(deadline));
         }
     }
 }

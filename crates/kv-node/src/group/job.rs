@@ -103,6 +103,10 @@ impl<T: Operation> Task for Job<T> {
         T::IS_THROTTLED
     }
 
+    fn changes_keys(&self) -> bool {
+        self.operations[..self.head.operations].iter().any(T::changes_keys)
+    }
+
     fn take(&mut self) -> bool {
         self.is_taken = self.is_taken || self.reply.take();
         self.is_taken

@@ -453,7 +453,7 @@ impl Group {
                 return Ok(answers);
             }
             if T::IS_THROTTLED {
-                self.wait_at_gate(options.deadline);
+                self.wait_at_gate::<T>(batch, options.deadline);
             }
             if time::now() >= options.deadline {
                 return Err(Error::refused(Refusal::Overloaded));

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use kv_protocol::command::program::put_answers;
 use kv_protocol::command::reply::Types;
+use kv_protocol::command::reserved::is_hidden;
 use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
 use kv_protocol::command::{Call, Command, Error, Outcome, Program, Refusal, Reply};
 use kv_store::keyspace::WriteBatch;
 use kv_store::redis::blocking::only_consumes;
+use kv_store::redis::spec::INTERNAL;
 use kv_store::redis::{self, AsWords, Needs, Route};
 use kv_values::tunable::Tunable;
 use raft_core::core::NodeId;
@@ -36,6 +38,11 @@ pub trait Operation: Clone + Send + Sync + 'static {
     const IS_THROTTLED: bool = true;
 
     fn needs(&self) -> Needs;
+
+    /// Whether the operation may change the keys of clients, so that `CLIENT PAUSE` holds it.
+    fn changes_keys(&self) -> bool {
+        Self::IS_THROTTLED && self.needs().writes
+    }
 
     /// Returns the size with which the operation counts against the limits of queues.
     fn payload_bytes(&self) -> usize;
@@ -177,6 +184,16 @@ impl Operation for Program {
     #[inline]
     fn needs(&self) -> Needs {
         Needs::of_program(self)
+    }
+
+    /// The users, the settings, the leases of nodes and the moves of slots are not held.
+    fn changes_keys(&self) -> bool {
+        self.calls().iter().any(|Call { database, words }| {
+            let Some(spec) = redis::find(&&words[..]) else { return false };
+            let is_own = spec.has(INTERNAL) && !matches!(spec.name, "load" | "loadpart");
+            let is_reserved = words.get(1).is_some_and(|key| is_hidden(*database, key));
+            spec.writes() && spec.command().name != "pubsub" && !is_own && !is_reserved
+        })
     }
 
     fn payload_bytes(&self) -> usize {

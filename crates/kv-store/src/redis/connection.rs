@@ -2,7 +2,7 @@
 
 use super::local::{Client, Local};
 use super::spec::*;
-use super::{Reply, Result, SYNTAX, Words, wrong_arguments};
+use super::{Reply, Result, Words, wrong_arguments};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -43,12 +43,12 @@ pub(super) fn rows() -> Vec<Spec> {
         client("client|getredir", Client::GetRedir).doc("Returns the connection that gets the invalidations."),
         client("client|trackinginfo", Client::TrackingInfo).doc("Describes the tracking of the connection."),
         client("client|unblock id [TIMEOUT|ERROR]", Client::Unblock).flags(ADMIN).doc("Unblocks a blocked client of any node."),
-        client("client|pause timeout [WRITE|ALL]", Client::Pause).flags(ADMIN).doc("Pauses the commands of this node's clients.")
-            .differs("Other nodes keep serving, and keys expire."),
+        client("client|pause timeout [WRITE|ALL]", Client::Pause).flags(ADMIN).doc("Pauses the commands of clients at all nodes.")
+            .differs("Keys expire meanwhile: see [CLIENT PAUSE](../reference/connections.md#client-pause)."),
         client("client|unpause", Client::Unpause).flags(ADMIN).doc("Ends CLIENT PAUSE."),
-        plain("client|no-evict (ON|OFF)", on_or_off).flags(OWN | ADMIN).doc("Accepted: no client is evicted."),
-        plain("client|no-touch (ON|OFF)", on_or_off).flags(OWN).doc("Accepted, without effect.")
-            .differs("The client's reads still count for eviction."),
+        client("client|no-evict (ON|OFF)", Client::NoEvict).flags(ADMIN).doc("Lets the memory budget disconnect this client only after all others."),
+        client("client|no-touch (ON|OFF)", Client::NoTouch).doc("Keeps the reads of this client from counting for eviction.")
+            .differs("`ON` is refused with an LRU or LFU policy. Other policies count no reads."),
     ])
 }
 
@@ -58,8 +58,4 @@ fn ping(words: Words<'_>) -> Result {
         [message] => Ok(Reply::text(message)),
         _ => Err(wrong_arguments("ping")),
     }
-}
-
-fn on_or_off(words: Words<'_>) -> Result {
-    if words.is(2, "on") || words.is(2, "off") { Ok(Reply::OK) } else { Err(SYNTAX) }
 }

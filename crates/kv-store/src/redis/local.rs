@@ -20,7 +20,7 @@ pub enum HotKeys { Get, Reset, Start, Stop }
 #[rustfmt::skip]
 pub enum Client {
     Id, Info, GetName, SetName, SetInfo, List, Kill, ReadMode, Reply, Tracking, Caching, GetRedir, TrackingInfo,
-    Unblock, Pause, Unpause,
+    Unblock, Pause, Unpause, NoEvict, NoTouch,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

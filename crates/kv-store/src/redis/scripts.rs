@@ -352,7 +352,10 @@ impl Calls<'_, '_> {
             Run::Local(Local::Time) => Ok(Reply::Array(
                 [now / 1000, now % 1000 * 1000].map(|part| Reply::text(part.to_string())).into(),
             )),
-            Run::Local(Local::Lastsave) => Ok(Reply::Integer((now / 1000) as i64)),
+            Run::Local(Local::Lastsave) => {
+                let seconds = self.session.environment.listener.get().and_then(|it| it.last_save());
+                Ok(Reply::Integer(seconds.ok_or(NOT_ALLOWED)? as i64))
+            }
             // The writes of a script are committed after its end.
             Run::Local(Local::Wait) => Ok(Reply::Integer(0)),
             Run::Local(Local::WaitAof) => Ok(Reply::Array(vec![Reply::Integer(0); 2])),

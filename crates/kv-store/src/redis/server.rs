@@ -31,12 +31,12 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Shows the commands of all Redis clients of this node, until RESET or QUIT.")
             .differs("Shows a command when the node takes it, before its reply. The leader shows what scripts do. A command is truncated after 1 MiB."),
         local("save", Local::Save).flags(FILES | NO_MULTI).doc("Writes all keys to the RDB file of this node.")
-            .differs("Without `rdb_file`, `SAVE` and `BGSAVE` write no file: every acknowledged write is on disk."),
+            .differs("Without `rdb_file`, `SAVE` and `BGSAVE` are refused. With shards, they need the cluster port, and save the keys of its shard."),
         local("bgsave [SCHEDULE]", Local::Bgsave).flags(FILES).doc("Does the same in the background."),
         local("lastsave", Local::Lastsave).flags(ALWAYS | FAST).categories("admin dangerous")
-            .doc("Returns when the RDB file was written.").differs("Without `rdb_file` it returns this node's clock."),
-        local("bgrewriteaof", Local::RewriteAof).flags(FILES).doc("Accepted: the log is compacted automatically.")
-            .differs("Refused by a node that runs as `redis-server`, where a script would expect new append-only files. Use `BGSAVE`."),
+            .doc("Returns when the RDB file was written.").differs("Until the first save, and without `rdb_file`, that is the start of the node."),
+        local("bgrewriteaof", Local::RewriteAof).flags(FILES).doc("Refused: the log is compacted automatically.")
+            .differs("For a backup, use `BGSAVE`."),
         local("shutdown [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]", Local::Shutdown).flags(MANAGES | NO_MULTI | ALLOW_BUSY)
             .doc("Stops a node that runs as redis-server.").differs("Otherwise refused: the service manager or a signal stops a node."),
         plain("lolwut [VERSION version]", |_| Ok(Reply::Verbatim { format: *b"txt", text: LOLWUT.into() })).flags(READONLY | FAST)

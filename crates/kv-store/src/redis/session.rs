@@ -31,6 +31,9 @@ pub trait Listener: Send + Sync {
     /// Returns the text of `INFO` for these sections, as long as the node serves Redis clients.
     fn info(&self, sections: &[String]) -> Option<String>;
 
+    /// Returns the reply to `LASTSAVE`, as long as the node serves Redis clients.
+    fn last_save(&self) -> Option<u64>;
+
     /// Adds a command of a script to the statistics.
     fn note_call(&self, spec: &Spec, took: Duration, has_failed: bool);
 

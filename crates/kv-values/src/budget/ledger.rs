@@ -17,12 +17,14 @@ pub(super) struct Holder {
     fiber: Option<Fiber>,
     /// Set under the lock of the ledger, and never cleared.
     is_evicted: AtomicBool,
+    /// Whether all other accounts are evicted before this one.
+    pub(super) is_spared: AtomicBool,
 }
 
 impl Holder {
     #[inline]
     pub(super) fn new(id: u64, fiber: Option<Fiber>) -> Holder {
-        Holder { id, fiber, is_evicted: AtomicBool::new(false) }
+        Holder { id, fiber, is_evicted: AtomicBool::new(false), is_spared: AtomicBool::new(false) }
     }
 
     #[inline]
@@ -99,7 +101,9 @@ impl Ledger {
         let spares_clients = excess <= self.passing;
         let candidates =
             self.accounts.values().filter(|(holder, _)| !spares_clients || holder.fiber.is_none());
-        candidates.max_by_key(|(_, bytes)| *bytes).map(|(holder, _)| holder.id)
+        candidates
+            .max_by_key(|(holder, bytes)| (!holder.is_spared.load(Relaxed), *bytes))
+            .map(|(holder, _)| holder.id)
     }
 
     /// Whether clients hold more than half of their room.

@@ -225,6 +225,11 @@ impl Account {
         Charge { budget: Arc::clone(&self.budget), holder: Some(Arc::clone(&self.holder)), part, bytes: 0 }
     }
 
+    /// Sets whether all other accounts are evicted before this one.
+    pub fn spare(&self, is_spared: bool) {
+        self.holder.is_spared.store(is_spared, Relaxed);
+    }
+
     /// Whether it was the largest at the limit. It must then drop its charges.
     #[inline]
     pub fn is_evicted(&self) -> bool {

@@ -27,6 +27,18 @@ fn only_the_largest_account_is_evicted_whoever_reaches_the_limit() {
 }
 
 #[test]
+fn a_spared_account_is_evicted_only_after_all_others() {
+    let budget = budget();
+    let [spared, small] = [budget.account(None), budget.account(None)];
+    spared.spare(true);
+    let _held = small.charge(Part::Requests).of(2 * MIB);
+    let mut growing = spared.charge(Part::Requests).of(9 * MIB);
+    assert!(small.is_evicted() && !spared.is_evicted());
+    growing.set(11 * MIB);
+    assert!(spared.is_evicted());
+}
+
+#[test]
 fn the_parts_of_the_node_leave_clients_at_least_half() {
     for (log, room) in [(2, 8), (20, 5)] {
         let budget = budget();

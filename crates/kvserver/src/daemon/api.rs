@@ -365,6 +365,14 @@ impl Cluster for Api {
         self.clients.stream(client)
     }
 
+    fn pause_writes(&self, until: Instant, deadline: Instant) -> bool {
+        self.group.pause_writes(until, deadline).is_ok()
+    }
+
+    fn end_pause(&self) {
+        self.group.end_pause();
+    }
+
     fn has_client_left(&self, client: u64, since: Instant) -> bool {
         self.clients.has_left(client, since)
     }

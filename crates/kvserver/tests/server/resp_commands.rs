@@ -326,11 +326,12 @@ fn an_offset_beyond_the_longest_value_has_the_error_of_redis() {
 }
 
 #[test]
-fn save_has_nothing_to_do_and_is_refused_in_transactions() {
+fn save_is_refused_without_a_file_and_in_transactions() {
     let node = Node::start();
     let mut client = node.client();
-    assert_eq!(client.call("SAVE"), ok());
-    assert_eq!(client.call("BGSAVE"), Reply::Simple("Background saving started".into()));
+    for command in ["SAVE", "BGSAVE", "BGSAVE SCHEDULE", "BGREWRITEAOF"] {
+        assert!(client.call(command).error().starts_with("ERR this node has no "), "{command}");
+    }
     assert_eq!(client.call("BGSAVE NOW").error(), "ERR syntax error");
     assert!(matches!(client.call("LASTSAVE"), Reply::Integer(1_700_000_000..)));
     assert!(client.call("SHUTDOWN").error().starts_with("ERR SHUTDOWN is not supported"));

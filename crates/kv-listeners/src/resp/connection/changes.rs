@@ -16,6 +16,7 @@ use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
 use crate::resp::local::{self, changes::Reading};
 use crate::resp::push::blocked::{Blocked, End, Mailbox};
+use crate::resp::reply::ErrorLine;
 
 /// About the memory of a reader that waits: the used part of its second stack, and its cursor.
 const WAITING_BYTES: usize = 16 << 10;
@@ -55,7 +56,7 @@ impl ClientConnection<'_> {
                 }
                 reading.reply(&self.session.login.rights(), &mut self.output);
             }
-            Err(error) => self.output.error(&error),
+            Err(line) => self.reply_error(&line),
         }
         self.session.pipeline.renew();
         self.send()
@@ -67,7 +68,7 @@ impl ClientConnection<'_> {
         reading: &mut Reading<'_>,
         words: Arguments<'_>,
         timeout: Duration,
-    ) -> Result<Result<(), String>, Disconnected> {
+    ) -> Result<Result<(), ErrorLine>, Disconnected> {
         self.send()?;
         self.end_backlog()?;
         let account = self.memory.account.clone();
@@ -116,7 +117,7 @@ impl ClientConnection<'_> {
         self.hold_pushes(self.session.tracking.is_some());
         match end {
             Some(End::Disconnected) => Err(Disconnected),
-            Some(End::Error) => Ok(Err("UNBLOCKED client unblocked via CLIENT UNBLOCK".to_owned())),
+            Some(End::Error) => Ok(Err("UNBLOCKED client unblocked via CLIENT UNBLOCK".into())),
             // The reply has the cursor, with which the client goes on at any node.
             _ => Ok(outcome.into_inner().unwrap_or(Ok(()))),
         }

@@ -14,14 +14,14 @@ use kv_protocol::turn;
 
 use kv_store::redis::{self, Spec};
 
+use super::failure::changes_standing;
 use super::plan::Planned;
 use super::planner::Next;
 use super::subscribe::shares_barrier;
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::local;
-use crate::resp::rdb_file::Save;
-use crate::resp::reply::Answer;
+use crate::resp::reply::{Answer, ErrorLine};
 
 /// The approximate size of the replies that the node is asked for at a time; the rest of the batch
 /// is executed when these are on their way.
@@ -121,7 +121,11 @@ impl ClientConnection<'_> {
             let may_wait = !matches!(next, Next::Request);
             if changes_state || may_wait {
                 self.execute_planned(batch, planned, read_mode)?;
-                self.session.scheduled_save.take().into_iter().for_each(Save::spawn);
+                self.session.begin_scheduled_work(self.server);
+                if matches!(next, Next::Repeat) {
+                    self.follow_users()?;
+                    continue;
+                }
             }
             if !matches!(next, Next::Request | Next::Reply) {
                 self.perform(next, batch.request(request))?;
@@ -153,11 +157,11 @@ impl ClientConnection<'_> {
         if matches!(next, Next::Block(..) | Next::Changes(_) | Next::Subscribe(..))
             && let Some(error) = self.session.pipeline.failure()
         {
-            self.output.error(&self.error_line(words, error));
+            self.reply_error(&self.error_line(words, error));
             return Ok(());
         }
         match next {
-            Next::Request | Next::Reply => unreachable!("the plan has executed it"),
+            Next::Request | Next::Reply | Next::Repeat => unreachable!("the plan has executed it"),
             Next::Send => {
                 self.send()?;
                 self.wait_for_turn()
@@ -200,7 +204,10 @@ impl ClientConnection<'_> {
         let waits = is(b"wait") || is(b"waitaof");
         let asks_cluster = !self.has_newest_users || is(b"cluster") || is(b"config") || is(b"acl") || waits;
         let saves = is(b"save") || is(b"bgsave") || is(b"shutdown");
-        let changes_login = is(b"auth") || is(b"hello") || is(b"reset");
+        let changes_login = is(b"auth")
+            || is(b"hello")
+            || is(b"reset")
+            || (is(b"exec") && self.session.has_queued(changes_standing));
         let asks_nodes = is(b"hotkeys") || is(b"client") || is(b"sentinel");
         asks_cluster || asks_nodes || saves || changes_login || is(b"readonly")
     }
@@ -343,7 +350,7 @@ impl ClientConnection<'_> {
     pub(super) fn note_wait(&mut self, began: Instant) {
         let now = time::recent();
         if now > began && now >= began + Duration::from_nanos(STALL_NANOS) && self.has_left_since(began) {
-            self.session.pipeline.fail();
+            self.session.pipeline.abandon();
         }
     }
 
@@ -368,9 +375,9 @@ impl ClientConnection<'_> {
         self.wait_for_turn()?;
         let database = self.session.database;
         if !self.session.watched.has_room(database, words, self.server.config.limits.request_bytes) {
-            let error = "ERR the watched keys exceed the maximum allowed size";
-            self.output.error(error);
-            self.session.watched.fail(words, error);
+            let line = ErrorLine::from("ERR the watched keys exceed the maximum allowed size");
+            self.reply_error(&line);
+            self.session.watched.fail(words, &line);
             return Ok(());
         }
         let program = Program::Single(local::call(database, words));
@@ -387,19 +394,14 @@ impl ClientConnection<'_> {
             }
             Ok(reply) => {
                 self.output.reply(&reply, self.session.version);
-                self.session.watched.fail(words, "ERR");
+                self.session.watched.fail(words, &"ERR".into());
             }
             Err(error) => {
-                let error = self.error_line(words, &error);
-                self.output.error(&error);
-                self.session.watched.fail(words, &error);
+                let line = self.error_line(words, &error);
+                self.reply_answer(&error, &line);
+                self.session.watched.fail(words, &line);
             }
         }
         Ok(())
-    }
-
-    /// The error that sends a client to the leader, if `error` is that another node leads.
-    pub(super) fn moved(&self, words: Arguments<'_>, error: &Error) -> Option<String> {
-        local::moved(self.server, self.connection, words, error)
     }
 }

@@ -1,27 +1,36 @@
-//! The connection's side of a [`Pipeline`] that fails: whether the client has left, and where the
-//! refused requests end.
+//! The connection's side of a [`Pipeline`] that fails: which requests are refused, whether the
+//! client has left, and where the refused requests end.
 //!
 //! Many tasks of a client may share one connection. So a request for another shard that is down
 //! does not fail the whole pipeline: it begins an [`Outage`].
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_node::shards::Port;
 use kv_protocol::command::{Error, Program, Refusal};
 use kv_protocol::slots::Slots;
-use kv_store::redis;
+use kv_store::redis::{self, Local, Run, Spec};
 
-use super::resend::PAUSE;
-use super::{ClientConnection, MIN_READ};
+use super::{BATCH_BYTES, ClientConnection, MIN_READ};
 use crate::resp::decode::{Arguments, Batch};
-use crate::resp::pipeline::Pipeline;
-use crate::resp::reply;
+use crate::resp::pipeline::{PAUSE, Pipeline};
+use crate::resp::reply::ErrorLine;
+use crate::resp::{backlog, local};
+
+const ABANDONED: ErrorLine =
+    ErrorLine::transient("TRYAGAIN the client has closed its side of the connection during a wait");
+
+/// Whether a command changes the database, the user or the protocol of its connection.
+#[inline]
+pub(super) fn changes_standing(spec: &Spec) -> bool {
+    matches!(spec.run, Run::Local(Local::Select | Local::Auth | Local::Hello | Local::Reset))
+}
 
 /// The slots for which the rest of a pipeline is refused, so that it has no hole for any slot.
 pub(super) struct Outage {
     slots: Slots,
-    /// Since when it refuses slots that could be served.
+    /// Since when the outage refuses slots that could be served.
     since: Instant,
 }
 
@@ -99,10 +108,49 @@ impl ClientConnection<'_> {
         self.server.node.has_client_left(self.connection.id, since)
     }
 
+    /// Whether an earlier request of this pipeline was refused, so that the client may resend it.
+    #[inline]
+    pub(super) fn is_after_refusal(&self) -> bool {
+        self.session.pipeline.failure().is_some() || self.outage.is_some() || self.has_refused_answer()
+    }
+
+    /// Whether one of the replies so far is a refusal by the node. Input that never pauses counts as
+    /// one pipeline only for the timeout of a request.
+    #[inline]
+    pub(super) fn has_refused_answer(&self) -> bool {
+        self.resend.has_refusal(|| self.server.timeouts.request())
+    }
+
+    /// Whether a request [changes the standing](changes_standing), by itself or as an `EXEC`.
+    pub(super) fn changes_standing(&self, spec: &Spec) -> bool {
+        changes_standing(spec) || (matches!(spec.run, Run::Exec) && self.session.has_queued(changes_standing))
+    }
+
     /// Counts the error of a request, and returns its line.
-    pub(super) fn error_line(&self, words: Arguments<'_>, error: &Error) -> String {
+    pub(super) fn error_line(&self, words: Arguments<'_>, error: &Error) -> ErrorLine {
         self.server.metrics.note_error(error);
-        self.moved(words, error).unwrap_or_else(|| reply::error_text(error))
+        self.better_line(words, error).unwrap_or_else(|| error.into())
+    }
+
+    /// Returns a line that helps the client more than that of `error`, such as a redirect.
+    pub(super) fn better_line(&self, words: Arguments<'_>, error: &Error) -> Option<ErrorLine> {
+        let is_skipped = matches!(error, Error::NotExecuted { reason: Refusal::Skipped, .. });
+        if is_skipped && self.session.pipeline.is_abandoned() {
+            return Some(ABANDONED);
+        }
+        local::moved(self.server, self.connection, words, error)
+    }
+
+    /// Replies with an error. A transient one fails the rest of the pipeline.
+    pub(super) fn reply_error(&mut self, line: &ErrorLine) {
+        self.session.pipeline.note_line(line);
+        self.output.error(line.text());
+    }
+
+    /// Replies with `line` to a program that has failed with `error`.
+    pub(super) fn reply_answer(&mut self, error: &Error, line: &ErrorLine) {
+        // `note_answer` has failed the pipeline for a transient error, maybe only for some slots.
+        if error.is_transient() { self.output.error(line.text()) } else { self.reply_error(line) }
     }
 
     /// Looks for the end of the pipeline if something depends on it. It comes before the last
@@ -112,6 +160,7 @@ impl ClientConnection<'_> {
         if !self.has_input() {
             self.resend.note_drained();
         }
+        self.session.pipeline.note_batch(batch.len(), self.resend.is_long());
         if self.resend.is_long() && (self.server.hold.is_on() || self.server.listener.is_stopping()) {
             // If the next piece were held or dropped, the client would resend this one, too.
             self.find_end(true);
@@ -143,24 +192,44 @@ impl ClientConnection<'_> {
     #[cold]
     fn find_end(&mut self, is_patient: bool) {
         let must_know = is_patient || self.resend.is_promised() || self.session.watched.has_failed();
-        let waits = must_know && self.resend.is_long();
+        let mut silence = if must_know && self.resend.is_long() { PAUSE } else { Duration::ZERO };
+        if self.buffer.is_empty() && !self.decoder.is_in_request() {
+            let needed = self.session.pipeline.note_drained();
+            if !needed.is_zero() {
+                self.await_backlog();
+            }
+            silence = silence.max(needed);
+        }
         if !self.has_input() {
-            self.read_rest(waits);
+            self.read_rest(silence);
         }
         if self.has_input() {
             return self.close_if_endless();
         }
-        self.resend.note_silence(waits);
+        if self.session.pipeline.failure().is_some() || self.outage.is_some() {
+            self.resend.note_refusal();
+        }
+        self.resend.note_silence(!silence.is_zero());
         self.session.pipeline = Pipeline::Ready;
         self.outage = None;
         self.session.forget_failed_watch();
     }
 
-    /// Reads what has arrived, or with `waits` what arrives within [`PAUSE`].
-    fn read_rest(&mut self, waits: bool) {
+    /// Waits until the backlog has input, or the client has taken all replies of earlier batches.
+    fn await_backlog(&mut self) {
+        let Some(backlog) = &self.backlog else { return };
+        // The next read reports a backlog that has failed.
+        let next = backlog.next(&mut self.buffer, self.server.budget.batch_bytes(BATCH_BYTES));
+        if let Ok(backlog::Next::Drained) = next {
+            self.backlog.take().expect("it is there").finish(&mut self.buffer);
+        }
+    }
+
+    /// Reads what has arrived, or else what arrives within `silence`.
+    fn read_rest(&mut self, silence: Duration) {
         let mut arrived = Vec::new();
-        if waits {
-            self.stream.set_read_deadline(Some(time::now() + PAUSE));
+        if !silence.is_zero() {
+            self.stream.set_read_deadline(Some(time::now() + silence));
             // The next read reports a broken connection.
             drop(self.stream.read_append(&mut arrived, MIN_READ));
         }
@@ -175,7 +244,7 @@ impl ClientConnection<'_> {
     /// serve it again would leave a hole.
     fn close_if_endless(&mut self) {
         let since = match (&self.session.pipeline, &self.outage) {
-            (Pipeline::Failed { since, .. }, _) => *since,
+            (Pipeline::Failed(failure), _) => failure.since,
             (_, None) => return,
             (_, Some(outage)) if outage.slots.without(&self.unreached_slots()).is_empty() => time::now(),
             (_, Some(outage)) => outage.since,

@@ -5,6 +5,7 @@ use kv_store::redis::{Local, Run, Spec};
 use super::ClientConnection;
 use crate::resp::decode::Arguments;
 use crate::resp::ports::PortKind;
+use crate::resp::reply::ErrorLine;
 use crate::resp::{drain, local};
 
 /// The words of a standalone Redis. Libraries look for them.
@@ -26,15 +27,15 @@ impl ClientConnection<'_> {
 
     /// Refuses a known command that belongs to another port, or to the leader's cluster port.
     #[inline]
-    pub(super) fn check_identity(&self, spec: &Spec, words: Arguments<'_>) -> Result<(), String> {
+    pub(super) fn check_identity(&self, spec: &Spec, words: Arguments<'_>) -> Result<(), ErrorLine> {
         match (self.identity, &spec.run) {
             (Some(PortKind::Plain | PortKind::Replica), Run::Local(_) | Run::Plain(_))
                 if matches!(spec.command().name, "cluster" | "asking") =>
             {
-                Err(NO_CLUSTER.to_owned())
+                Err(NO_CLUSTER.into())
             }
             (_, Run::Read(_) | Run::Write(_) | Run::Watch) if self.is_cluster_replica() => {
-                self.redirection(spec, words).map_or(Ok(()), Err)
+                self.redirection(spec, words).map(ErrorLine::Moved).map_or(Ok(()), Err)
             }
             _ => Ok(()),
         }

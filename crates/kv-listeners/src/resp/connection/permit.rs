@@ -14,8 +14,9 @@ use kv_store::redis::{self, Acl, Client, Cluster, Config, Local, Run, Spec};
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
 use crate::resp::ports::PortKind;
+use crate::resp::reply::ErrorLine;
 use crate::resp::settings::Setting;
-use crate::resp::{access, local, reply};
+use crate::resp::{access, local};
 
 /// What a connection has seen of the node when it has last followed the users.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -88,7 +89,7 @@ impl ClientConnection<'_> {
     }
 
     /// Checks whether the client may make a request.
-    pub(super) fn permit(&mut self, spec: &'static Spec, words: Arguments<'_>) -> Result<(), String> {
+    pub(super) fn permit(&mut self, spec: &'static Spec, words: Arguments<'_>) -> Result<(), ErrorLine> {
         if self.session.is_listening()
             && !matches!(
                 spec.run,
@@ -98,7 +99,11 @@ impl ClientConnection<'_> {
         {
             let allowed =
                 "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
-            return Err(format!("ERR Can't execute '{}': {allowed}", spec.name));
+            return Err(format!("ERR Can't execute '{}': {allowed}", spec.name).into());
+        }
+        if self.is_after_refusal() && self.changes_standing(spec) {
+            // A retry of the refused request must find the same database and the same user.
+            return Err(Error::refused(Refusal::Skipped).into());
         }
         if spec.has(NO_AUTH) {
             return Ok(());
@@ -107,10 +112,10 @@ impl ClientConnection<'_> {
             self.identify(spec, words)?;
         }
         if self.is_stranger() {
-            return Err(access::NO_AUTH.to_owned());
+            return Err(access::NO_AUTH.into());
         }
         if self.server.lifecycle.is_loading() && !spec.has(LOADING) {
-            return Err(access::LOADING.to_owned());
+            return Err(access::LOADING);
         }
         self.check_identity(spec, words)?;
         let is_ready = self.has_newest_users && self.session.pipeline.failure().is_none();
@@ -127,10 +132,10 @@ impl ClientConnection<'_> {
         if self.session.is_in_transaction()
             && let Some(error) = spec.refusal_in_multi()
         {
-            return Err(error.to_owned());
+            return Err(error.into());
         }
         if self.session.is_monitor && spec.has(READONLY | WRITE | SKIP_MONITOR) {
-            return Err("ERR Replica can't interact with the keyspace".to_owned());
+            return Err("ERR Replica can't interact with the keyspace".into());
         }
         if matches!(spec.run, Run::Plain(_)) && spec.name == "ping" {
             return self.check_ping();
@@ -141,7 +146,7 @@ impl ClientConnection<'_> {
     /// Finds out whether the client has to log in, at a node that has not caught up yet.
     /// Without a leader, it lets the requests pass that grant nothing.
     #[cold]
-    fn identify(&mut self, spec: &Spec, words: Arguments<'_>) -> Result<(), String> {
+    fn identify(&mut self, spec: &Spec, words: Arguments<'_>) -> Result<(), ErrorLine> {
         if self.needs_newest_users(spec) {
             return self.fetch_users(spec, words);
         }
@@ -156,14 +161,14 @@ impl ClientConnection<'_> {
         };
         match users {
             Some(users) => self.take_users(&users),
-            None if self.is_stranger() => Err(access::NOT_READY.to_owned()),
+            None if self.is_stranger() => Err(access::NOT_READY),
             None => Ok(()),
         }
     }
 
     /// Gets the users from the leader, for the rest of the batch.
     #[cold]
-    fn fetch_users(&mut self, spec: &Spec, words: Arguments<'_>) -> Result<(), String> {
+    fn fetch_users(&mut self, spec: &Spec, words: Arguments<'_>) -> Result<(), ErrorLine> {
         let users = self.await_users().map_err(|error| {
             self.session.pipeline.note(Some(&error));
             self.server.metrics.requests[spec.command_id].increment();
@@ -172,24 +177,24 @@ impl ClientConnection<'_> {
         self.take_users(&users)
     }
 
-    fn take_users(&mut self, users: &Arc<Directory>) -> Result<(), String> {
+    fn take_users(&mut self, users: &Arc<Directory>) -> Result<(), ErrorLine> {
         let is_there = self.session.follow_users(self.connection, users, true);
         self.session.quit |= !is_there;
         self.has_newest_users = true;
-        if is_there && !self.is_stranger() { Ok(()) } else { Err(access::NO_AUTH.to_owned()) }
+        if is_there && !self.is_stranger() { Ok(()) } else { Err(access::NO_AUTH.into()) }
     }
 
     /// Refuses `PING` while commands on keys get `LOADING`, because probes rely on that. A Sentinel
     /// has no keys, and a transaction gets the refusal at its `EXEC`.
     #[inline(never)]
-    fn check_ping(&self) -> Result<(), String> {
+    fn check_ping(&self) -> Result<(), ErrorLine> {
         let is_exempt = self.session.is_in_transaction()
             || self.server.ports.kind(self.connection.local.port()) == PortKind::Sentinel;
         if is_exempt || !self.server.node.is_starting() {
             return Ok(());
         }
         // A probe that does its job is no failed request, so no metric counts it.
-        Err(reply::error_text(&Error::refused(Refusal::Starting)))
+        Err(Error::refused(Refusal::Starting).into())
     }
 
     /// Whether nothing outside the session speaks against a row that was [permitted](Self::permit).
@@ -213,14 +218,15 @@ impl ClientConnection<'_> {
     }
 
     /// Refuses a request while a script runs beyond `busy-reply-threshold`.
-    fn check_busy(&self, spec: &Spec) -> Result<(), String> {
+    fn check_busy(&self, spec: &Spec) -> Result<(), ErrorLine> {
         let Some(is_function) = self.busy_script() else { return Ok(()) };
         let (kill, other) =
             if is_function { ("FUNCTION", "script|kill") } else { ("SCRIPT", "function|kill") };
         if spec.has(ALLOW_BUSY) && spec.name != other {
             return Ok(());
         }
-        Err(format!("BUSY Redis is busy running a script. You can only call {kill} KILL."))
+        let text = format!("BUSY Redis is busy running a script. You can only call {kill} KILL.");
+        Err(ErrorLine::Transient(text.into()))
     }
 
     /// If a script runs beyond `busy-reply-threshold`: whether it is a function.

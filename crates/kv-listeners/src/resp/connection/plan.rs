@@ -11,8 +11,11 @@ use crate::resp::reply::Transaction;
 
 /// What the next replies will be made of.
 pub(super) enum Step {
-    /// It is there: encoded behind requests that still have to be executed.
+    /// A reply that is encoded already, and waits for the requests before it.
     Local(Box<Output>),
+    /// The reply to a `SELECT` that has not waited for the requests before it. If one of them is
+    /// refused, the connection returns to the database `previous`, and refuses the `SELECT`.
+    Select { previous: u8, reply: Box<Output> },
     /// The node's next answers.
     Node(Series),
 }
@@ -35,7 +38,7 @@ pub(super) struct Planned {
     pub(super) programs: Vec<Program>,
     /// The bytes of the replies that are there already.
     pub(super) local_bytes: usize,
-    /// For those within transactions.
+    /// The budget's charges for the replies that are made already within transactions.
     pub(super) charges: Vec<Charge>,
     /// Some answers need a [review](super::review).
     pub(super) needs_review: bool,
@@ -61,6 +64,13 @@ impl Planned {
         self.local_bytes = 0;
         self.needs_review = false;
         self.has_old_rights = false;
+    }
+
+    /// Makes the last reply that of a `SELECT` which has left the database `previous`.
+    pub(super) fn note_select(&mut self, previous: u8) {
+        if let Some(Step::Local(reply)) = self.steps.pop_if(|step| matches!(step, Step::Local(_))) {
+            self.steps.push(Step::Select { previous, reply });
+        }
     }
 
     /// Writes the reply to a request that needs no answer of the node. Before the first request for

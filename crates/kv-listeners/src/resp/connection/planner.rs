@@ -20,10 +20,11 @@ use kv_store::redis::{self, Local, Run, Spec, blocking};
 use kv_values::budget::SMALL_BYTES;
 
 use super::ClientConnection;
+use super::failure::changes_standing;
 use super::plan::{Planned, Series, Step};
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::local::{self, Context, Replies, Taken};
-use crate::resp::reply::{Part, Transaction};
+use crate::resp::reply::{ErrorLine, Part, Transaction};
 
 /// What the requests of a series have in common.
 #[derive(Clone, Copy)]
@@ -45,6 +46,9 @@ impl Row {
 pub(super) enum Next {
     /// The connection can plan the next request at once.
     Request,
+    /// The connection executes the plan, and then plans this request again. Its refusal would
+    /// fail the requests before it.
+    Repeat,
     /// The connection executes the plan, and then fetches the revisions of the keys that `WATCH`
     /// names.
     Watch(&'static Spec),
@@ -66,13 +70,14 @@ impl ClientConnection<'_> {
         self.last_row = None;
         let words = batch.request(request);
         let found = match batch.refusal(request) {
-            Some(error) => Err(format!("ERR {error}")),
-            None => self.find(words),
+            Some(error) => Err(format!("ERR {error}").into()),
+            None => self.find(words).map_err(ErrorLine::from),
         };
         let spec = match found.and_then(|spec| self.permit(spec, words).map(|()| spec)) {
             Ok(spec) => spec,
-            Err(error) => {
-                self.refuse(words, error, planned);
+            Err(line) if line.is_transient() && planned.len() > 0 => return Next::Repeat,
+            Err(line) => {
+                self.refuse(words, line, planned);
                 return Next::Request;
             }
         };
@@ -186,14 +191,16 @@ impl ClientConnection<'_> {
 
     /// Answers a request with an error, without executing it.
     #[cold]
-    fn refuse(&mut self, words: Arguments<'_>, mut error: String, planned: &mut Planned) {
-        redis::find(&words)
-            .into_iter()
-            .for_each(|spec| self.server.statistics.latencies.count_rejected(spec));
-        if error.starts_with("LOADING ") {
-            // Otherwise a write could pass after its `SELECT` or `MULTI` was refused.
-            self.session.pipeline.fail();
+    fn refuse(&mut self, words: Arguments<'_>, line: ErrorLine, planned: &mut Planned) {
+        self.session.pipeline.note_line(&line);
+        if let Some(spec) = redis::find(&words) {
+            self.server.statistics.latencies.count_rejected(spec);
+            let is_change = self.changes_standing(spec) || matches!(spec.run, Run::Local(Local::Multi));
+            if is_change && line.is_transient() {
+                self.session.pipeline.miss_change();
+            }
         }
+        let mut error = line.text().to_owned();
         let is_exec = words.len() > 0 && words.get(0).eq_ignore_ascii_case(b"exec");
         if is_exec {
             let reason = error.trim_start_matches("ERR ");
@@ -201,7 +208,7 @@ impl ClientConnection<'_> {
             self.session.forget_transaction();
         }
         if words.len() > 1 && words.get(0).eq_ignore_ascii_case(b"watch") {
-            self.session.watched.fail(words, &error);
+            self.session.watched.fail(words, &line);
         }
         planned.reply(&mut self.output, |out| out.error(&error));
         self.session.fail_transaction();
@@ -271,13 +278,19 @@ impl ClientConnection<'_> {
                 let session = &mut self.session;
                 let began = time::recent();
                 planned.reply(&mut self.output, |out| {
-                    let mark = out.mark();
                     local::execute(&mut Context { server, connection, session, out }, spec, words);
-                    if out.first_code_since(mark) == Some("LOADING") {
-                        session.pipeline.fail();
-                    }
                 });
-                self.note_wait(began);
+                if changes_standing(spec) && self.session.pipeline.failure().is_some() {
+                    self.session.pipeline.miss_change();
+                } else if changes_standing(spec) && planned.len() == 0 {
+                    self.resend.note_change();
+                }
+                match spec.run {
+                    Run::Local(Local::Select) => planned.note_select(database),
+                    // The client has asked for this work, as it does with a long script.
+                    Run::Local(Local::Save) => {}
+                    _ => self.note_wait(began),
+                }
                 planned.has_run_local = true;
                 let is_large = planned.local_bytes + self.output.len() >= SMALL_BYTES;
                 return if is_large { Next::Send } else { Next::Request };
@@ -287,6 +300,7 @@ impl ClientConnection<'_> {
             Run::Watch => return Next::Watch(spec),
             Run::Exec => {
                 let began = time::recent();
+                let before = self.changes_standing(spec).then(|| Box::new(self.session.standing()));
                 match self.session.take_transaction(self.server, self.connection, &self.memory.account) {
                     Ok(Taken { program, parts, mut shown, charge }) => {
                         self.note_wait(began);
@@ -297,16 +311,16 @@ impl ClientConnection<'_> {
                         self.note_cross_slot(&program);
                         planned.programs.push(program);
                         // If the transaction is not executed, the connection returns to its
-                        // previous database. A client that runs `MONITOR` sees its own commands
+                        // previous standing. A client that runs `MONITOR` sees its own commands
                         // after the reply. Later requests depend on the reply in both cases.
-                        let changes_more = self.session.database != database || self.session.is_monitor;
-                        let needs_reply = is_watched || changes_more || self.session.scheduled_save.is_some();
+                        let changes_more = before.is_some() || self.session.is_monitor;
+                        let needs_reply = is_watched || changes_more || self.session.has_scheduled_work();
                         if !needs_reply {
                             shown.drain(..).for_each(|line| self.show(Some(line)));
                         } else if self.server.monitors.are_there() {
                             shown.extend(Line::new(self.session.database, &self.connection.peer, &words));
                         }
-                        planned.steps.push(step(Some(Box::new(Transaction { parts, database, shown }))));
+                        planned.steps.push(step(Some(Box::new(Transaction { parts, before, shown }))));
                         return if needs_reply { Next::Reply } else { Next::Request };
                     }
                     Err(error) => error,

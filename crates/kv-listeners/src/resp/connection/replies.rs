@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use kv_process::metrics::Sample;
-use kv_protocol::command::Reply;
+use kv_protocol::command::{Error, Refusal, Reply};
 use kv_store::redis::Spec;
 use kv_store::redis::spec::{FAST, LOOKUP};
 
@@ -13,7 +13,7 @@ use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Batch;
 use crate::resp::encode::{Output, Version};
 use crate::resp::latency::Answered;
-use crate::resp::reply::{self, Answer, Part, Transaction};
+use crate::resp::reply::{self, Answer, Part, Standing, Transaction};
 
 /// The size at which waiting replies are sent, though the batch goes on.
 const SEND_BYTES: usize = 1024 * 1024;
@@ -51,6 +51,11 @@ impl ClientConnection<'_> {
                     self.output.append(std::mem::take(reply));
                     self.send_if_long(&mut sent);
                 }
+                Step::Select { previous, .. } if self.has_refused_answer() => self.undo_select(*previous),
+                Step::Select { reply, .. } => {
+                    self.resend.note_change();
+                    self.output.append(std::mem::take(reply));
+                }
                 Step::Node(series) => {
                     let own;
                     (own, answers) = answers.split_at(series.requests.len().min(answers.len()));
@@ -67,6 +72,27 @@ impl ClientConnection<'_> {
             planned.encoded += 1;
         }
         sent.inspect_err(|_| self.drop_replies())
+    }
+
+    /// Refuses a `SELECT` that has left the database `previous`.
+    #[cold]
+    fn undo_select(&mut self, previous: u8) {
+        // Of several, the first one has left the database of the refused request.
+        if !self.session.pipeline.has_missed_change() {
+            self.session.database = previous;
+        }
+        self.session.pipeline.miss_change();
+        self.reply_error(&Error::refused(Refusal::Skipped).into());
+    }
+
+    /// Undoes what a transaction that was not executed has changed of the connection.
+    #[cold]
+    fn undo_transaction(&mut self, before: Option<Box<Standing>>, answer: &Answer) {
+        let Some(before) = before else { return };
+        self.session.return_to(*before, self.connection);
+        if answer.as_ref().is_err_and(Error::is_transient) {
+            self.session.pipeline.miss_change();
+        }
     }
 
     /// Sends the replies if enough of them wait. Once `sent` is an error, it drops them instead.
@@ -96,6 +122,9 @@ impl ClientConnection<'_> {
         let mut answered = Answered { requests, calls: requests, hits: 0, misses: 0 };
         for answer in answers.iter().filter(|answer| matches!(answer, Ok(Reply::Error(_)) | Err(_))) {
             std::hint::cold_path();
+            if answer.as_ref().is_err_and(Error::is_transient) {
+                self.resend.note_refusal();
+            }
             if reply::is_refusal(answer) {
                 answered.calls -= 1;
                 latencies.count_rejected(spec);
@@ -110,6 +139,7 @@ impl ClientConnection<'_> {
             }
         }
         latencies.count_answers(spec, took, answered);
+        self.resend.note_answers();
         if answered.calls > 0 && spec.writes() {
             self.resend.forbid();
         }
@@ -122,8 +152,9 @@ impl ClientConnection<'_> {
         if let Err(error) = answer {
             std::hint::cold_path();
             self.server.metrics.note_error(error);
-            if let Some(moved) = self.moved(batch.request(request), error) {
-                return self.output.error(&moved);
+            if let Some(line) = self.better_line(batch.request(request), error) {
+                self.undo_transaction(series.transaction.take().and_then(|it| it.before), answer);
+                return self.reply_answer(error, &line);
             }
         }
         match series.transaction.take() {
@@ -135,7 +166,7 @@ impl ClientConnection<'_> {
     #[inline(never)]
     fn encode_transaction(
         &mut self,
-        Transaction { parts, database, mut shown }: Transaction,
+        Transaction { parts, before, mut shown }: Transaction,
         version: Version,
         answer: &Answer,
         took: Sample,
@@ -149,8 +180,10 @@ impl ClientConnection<'_> {
             }
         }
         let is_executed = reply::encode_transaction(&mut self.output, version, answer, parts);
-        if !is_executed {
-            self.session.database = database;
+        if is_executed && before.is_some() {
+            self.resend.note_change();
+        } else if !is_executed {
+            self.undo_transaction(before, answer);
             // Only EXEC itself was executed.
             shown.drain(..shown.len().saturating_sub(1));
         }

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::time;
 
 use crate::resp::encode::{NOT_EXECUTED, Output};
+use crate::resp::pipeline::PAUSE;
 
 /// The codes of refusals after which a library may resend more than the refused command.
 const RETRIED: &[&str] = &["CLUSTERDOWN", "TRYAGAIN", "LOADING", "BUSY"];
@@ -29,15 +30,16 @@ const REDIRECTS: &[&str] = &["MOVED"];
 /// Input is long from this size on. It is less than a TCP segment and than a library's buffer.
 const LONG_BYTES: usize = 1024;
 
-/// The silence that ends a long pipeline.
-pub(super) const PAUSE: Duration = Duration::from_millis(100);
-
 #[derive(Default)]
 pub(super) struct Resend {
     safety: Safety,
     rest: Rest,
     /// Whether the current batch is a part of long input.
     is_long: bool,
+    /// Whether the node has answered a request of this pipeline.
+    has_answers: bool,
+    /// When a request of this pipeline was last refused.
+    refused_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -75,6 +77,8 @@ impl Resend {
         };
         if !continues {
             self.safety = Safety::Safe;
+            self.has_answers = false;
+            self.refused_at = None;
         }
         self.is_long = is_long || (self.is_long && matches!(self.rest, Rest::Read));
         self.rest = Rest::Read;
@@ -95,6 +99,33 @@ impl Resend {
         if has_paused || (!self.is_long && self.safety != Safety::Unsafe) {
             self.rest = Rest::Ended;
         }
+        if has_paused || !self.is_long {
+            self.refused_at = None;
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn note_answers(&mut self) {
+        self.has_answers = true;
+    }
+
+    /// Notes a change of the database or the user. A resend would repeat the earlier requests under
+    /// the new ones.
+    pub(super) fn note_change(&mut self) {
+        if self.has_answers {
+            self.forbid();
+        }
+    }
+
+    /// Notes a refused request, which the client may send again.
+    pub(super) fn note_refusal(&mut self) {
+        self.refused_at = Some(time::now());
+    }
+
+    /// Whether a request of this pipeline was refused within the last `period`.
+    #[inline]
+    pub(super) fn has_refusal(&self, period: impl FnOnce() -> Duration) -> bool {
+        self.refused_at.is_some_and(|at| time::now() < at + period())
     }
 
     /// Notes a request that must not be sent again.

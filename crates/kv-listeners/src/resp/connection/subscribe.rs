@@ -17,10 +17,10 @@ use kv_store::redis::{self, Local, Run, Spec};
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
 use crate::resp::push::subscriptions::Entry;
-use crate::resp::reply;
+use crate::resp::reply::ErrorLine;
 
 /// The last entry of each shard before a series, or the error for its subscriptions.
-pub(super) type Barrier = Result<Arc<[Entry]>, String>;
+pub(super) type Barrier = Result<Arc<[Entry]>, ErrorLine>;
 
 /// Whether a request continues a series.
 pub(super) fn shares_barrier(words: Arguments<'_>) -> bool {
@@ -46,18 +46,16 @@ impl ClientConnection<'_> {
             .deadline(&self.server.timeouts)
             .map_err(|error| self.error_line(words, &error));
         let barrier = deadline.and_then(|deadline| self.await_earlier_messages(words, deadline));
-        match &barrier {
-            Err(error) if !error.starts_with("ERR ") && !error.starts_with("MOVED ") => {
-                self.session.pipeline.fail()
-            }
-            _ => self.session.pipeline.renew(),
+        if let Err(line) = &barrier {
+            self.session.pipeline.note_line(line);
         }
+        self.session.pipeline.renew();
         self.barrier.insert(barrier).clone()
     }
 
     fn await_earlier_messages(&self, words: Arguments<'_>, deadline: Instant) -> Barrier {
         let server = self.server;
-        let text = |error: &_| self.moved(words, error).unwrap_or_else(|| reply::error_text(error));
+        let text = |error: &_| self.better_line(words, error).unwrap_or_else(|| error.into());
         server.registrar.check_forwarding().map_err(|error| text(&error))?;
         server.node.check_loaded().map_err(|error| text(&error))?;
         server.delivery.await_current_log()?;
@@ -113,8 +111,8 @@ impl ClientConnection<'_> {
         }
         let after = match self.barrier(words) {
             Ok(after) => after,
-            Err(error) => {
-                self.output.error(&error);
+            Err(line) => {
+                self.reply_error(&line);
                 return Ok(());
             }
         };

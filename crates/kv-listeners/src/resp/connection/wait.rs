@@ -139,7 +139,7 @@ impl ClientConnection<'_> {
         };
         if let Err(error) = admitted.and_then(|()| self.server.node.check_loaded()) {
             self.note_answer(&program(), Some(&error));
-            self.output.error(&self.error_line(words, &error));
+            self.reply_answer(&error, &self.error_line(words, &error));
             return Ok(());
         }
         let account = self.memory.account.clone();
@@ -198,10 +198,9 @@ impl ClientConnection<'_> {
             let has_failed = matches!(answer, Ok(Reply::Error(_)) | Err(_));
             self.server.statistics.note_call(self.connection, (spec, words), took, has_failed);
         }
-        let error = answer.as_ref().err().inspect(|error| self.server.metrics.note_error(error));
-        match error.and_then(|error| self.moved(words, error)) {
-            Some(moved) => self.output.error(&moved),
-            None => reply::encode(&mut self.output, self.session.version, &answer),
+        match &answer {
+            Ok(reply) => self.output.reply(reply, self.session.version),
+            Err(error) => self.reply_answer(error, &self.error_line(words, error)),
         }
         if wait.has_taken() { self.send_taken(wait) } else { Ok(()) }
     }

@@ -19,7 +19,7 @@ use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
 use crate::resp::denials::Entry;
 use crate::resp::encode::Output;
-use crate::resp::reply::error_text;
+use crate::resp::reply::ErrorLine;
 use crate::resp::settings::Setting;
 use crate::resp::state::ServerState;
 
@@ -47,7 +47,7 @@ pub(super) fn acl(context: &mut Context<'_>, subcommand: Acl, words: Arguments<'
 /// The error that a request gets which the node has not answered.
 fn fail(context: &mut Context<'_>, words: Arguments<'_>, error: &Error) {
     let moved = moved(context.server, context.connection, words, error);
-    context.out.error(&moved.unwrap_or_else(|| error_text(error)));
+    context.reply_error(&moved.unwrap_or_else(|| ErrorLine::from(error)));
 }
 
 /// `ACL USERS`, and `ACL LIST` with rules.
@@ -101,8 +101,8 @@ fn get_user(context: &mut Context<'_>, words: Arguments<'_>) {
 /// `ACL SETUSER username [rule ...]`
 fn set_user(context: &mut Context<'_>, words: Arguments<'_>) {
     let rules: Vec<Vec<u8>> = words.tail(3).map(<[u8]>::to_vec).collect();
-    if let Err(error) = await_settings(context) {
-        return context.out.error(&error);
+    if let Err(line) = await_settings(context) {
+        return context.reply_error(&line);
     }
     let channels = DefaultChannels::of_setting(context.server.node.setting(CHANNELS_SETTING));
     let edit = |users: &Directory| Ok((Some(users.change(words.get(2), &rules, channels, unix_time())?), ()));

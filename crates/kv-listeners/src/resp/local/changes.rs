@@ -12,7 +12,7 @@ use kv_store::keyspace::{Happening, Listing};
 use super::{Context, integer, lower};
 use crate::resp::decode::Arguments;
 use crate::resp::encode::Output;
-use crate::resp::reply::error_text;
+use crate::resp::reply::ErrorLine;
 use crate::resp::state::ServerState;
 
 /// The changes in a reply, unless the client says otherwise.
@@ -39,7 +39,7 @@ impl<'a> Reading<'a> {
         server: &'a ServerState,
         words: Arguments<'a>,
         user: &User,
-    ) -> Result<Reading<'a>, String> {
+    ) -> Result<Reading<'a>, ErrorLine> {
         sight(server, user)?;
         let (mut count, mut pattern, mut block) = (DEFAULT_COUNT, None, None);
         for index in (2..words.len()).step_by(2) {
@@ -50,13 +50,13 @@ impl<'a> Reading<'a> {
                 "block" => {
                     block = Some(u64::try_from(integer(value)?).map_err(|_| "ERR timeout is negative")?)
                 }
-                _ => return Err("ERR syntax error".to_owned()),
+                _ => return Err("ERR syntax error".into()),
             }
         }
         if count == 0 {
-            return Err("ERR COUNT must be greater than 0".to_owned());
+            return Err("ERR COUNT must be greater than 0".into());
         } else if pattern.is_some_and(|pattern| pattern.len() > MAX_PATTERN_BYTES) {
-            return Err(format!("ERR the pattern is longer than {MAX_PATTERN_BYTES} bytes"));
+            return Err(format!("ERR the pattern is longer than {MAX_PATTERN_BYTES} bytes").into());
         }
         let given = match words.get(1) {
             b"$" => None,
@@ -65,15 +65,14 @@ impl<'a> Reading<'a> {
             ),
         };
         let feed = server.node.change_feed();
-        feed.check_version().map_err(|error| error_text(&error))?;
+        feed.check_version()?;
         let deadline = time::now() + server.timeouts.request();
         let cursor = match given {
             Some(cursor) => cursor,
             None => {
                 // From this entry on all nodes keep the whole history, also when they replay it.
                 if server.node.store().view().setting(READERS_SETTING).is_none() {
-                    let kept = server.node.keep_settings(&[(READERS_SETTING, 1)], deadline);
-                    kept.map_err(|error| error_text(&error))?;
+                    server.node.keep_settings(&[(READERS_SETTING, 1)], deadline)?;
                 }
                 feed.cursor_of_now(deadline).map_err(line)?
             }
@@ -88,7 +87,7 @@ impl<'a> Reading<'a> {
     ///
     /// # Errors
     /// The line for the client.
-    pub(in crate::resp) fn read(&mut self, user: &User, waits: bool) -> Result<(), String> {
+    pub(in crate::resp) fn read(&mut self, user: &User, waits: bool) -> Result<(), ErrorLine> {
         let deadline = || time::now() + self.server.timeouts.request();
         let end: Instant = deadline();
         let mut is_at_end = waits;
@@ -129,7 +128,7 @@ pub(super) fn execute(context: &mut Context<'_>, words: Arguments<'_>) {
     let user = context.session.login.rights();
     match Reading::begin(context.server, words, &user).and_then(|mut it| it.read(&user, false).map(|()| it)) {
         Ok(reading) => reading.reply(&user, context.out),
-        Err(error) => context.out.error(&error),
+        Err(line) => context.reply_error(&line),
     }
 }
 
@@ -157,13 +156,14 @@ fn visible(changes: Listing, sight: &Sight<'_>) -> Listing {
     visible
 }
 
-fn line(error: FeedError) -> String {
+fn line(error: FeedError) -> ErrorLine {
     const ADVICE: &str = "Take a new cursor with CHANGES $, and read the keys again";
     match error {
-        FeedError::Gone(reason) => format!("HISTORYGONE {reason}. {ADVICE}"),
+        FeedError::Gone(reason) => format!("HISTORYGONE {reason}. {ADVICE}").into(),
         FeedError::OtherCluster => {
             format!("WRONGCLUSTER the cursor is from another cluster, or from before a recovery. {ADVICE}")
+                .into()
         }
-        FeedError::Refused(error) => error_text(&error),
+        FeedError::Refused(error) => error.into(),
     }
 }

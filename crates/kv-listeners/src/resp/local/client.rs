@@ -11,12 +11,13 @@ use kv_store::acl::DEFAULT;
 use kv_store::redis::Client as Subcommand;
 
 use super::connections::describe;
-use super::{Context, Replies, Session, lower, role, tracking};
+use super::{Context, Replies, Session, lower, pausing, role, tracking};
 use crate::listener::Connection;
 use crate::resp::access::{Login, NOT_READY, Rejection};
 use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::Version;
+use crate::resp::reply::ErrorLine;
 
 /// Longest name a connection can be given.
 const NAME_BYTES: usize = 256;
@@ -35,12 +36,12 @@ pub(super) fn auth(context: &mut Context<'_>, words: Arguments<'_>) {
     };
     match log_in(context, name, password) {
         Ok(()) => context.out.ok(),
-        Err(error) => context.out.error(&error),
+        Err(line) => context.reply_error(&line),
     }
 }
 
 /// Lets the client act for a user. After an error the client stays who it was.
-fn log_in(context: &mut Context<'_>, name: Option<&[u8]>, password: &[u8]) -> Result<(), String> {
+fn log_in(context: &mut Context<'_>, name: Option<&[u8]>, password: &[u8]) -> Result<(), ErrorLine> {
     let access = &context.server.access;
     match Login::find(access, &mut context.session.pipeline, name, password) {
         Ok(login) => {
@@ -52,10 +53,10 @@ fn log_in(context: &mut Context<'_>, name: Option<&[u8]>, password: &[u8]) -> Re
             }
             Ok(())
         }
-        Err(Rejection::NoPassword) => Err(NO_PASSWORD.to_owned()),
+        Err(Rejection::NoPassword) => Err(NO_PASSWORD.into()),
         Err(Rejection::WrongPassword) => {
             note_wrong_password(context, name);
-            Err(WRONG_PASSWORD.to_owned())
+            Err(WRONG_PASSWORD.into())
         }
         Err(Rejection::Undecided(error)) => {
             // A right guess would have got OK, so a wrong one leaves its trace.
@@ -84,8 +85,12 @@ pub(super) fn reset(context: &mut Context<'_>) {
     context.server.monitors.remove(context.connection.id);
     context.session.end_pushes(context.server, context.connection);
     let pipeline = std::mem::take(&mut context.session.pipeline);
-    *context.session = Session { pipeline, ..Session::new(Login::new(&context.server.access)) };
+    *context.session = Session {
+        pipeline,
+        ..Session::new(Login::new(&context.server.access), context.session.account.clone())
+    };
     context.connection.data.note_login(&context.session.login);
+    context.session.account.spare(false);
     context.connection.data.shown.lock(|shown| {
         shown.name = Bytes::new();
         shown.resp3 = false;
@@ -149,8 +154,8 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
             let option = lower(words, next);
             let left = words.len() - next - 1;
             if option == "auth" && left >= 2 {
-                if let Err(error) = log_in(context, Some(words.get(next + 1)), words.get(next + 2)) {
-                    return context.out.error(&error);
+                if let Err(line) = log_in(context, Some(words.get(next + 1)), words.get(next + 2)) {
+                    return context.reply_error(&line);
                 }
                 next += 3;
             } else if option == "setname" && left >= 1 {
@@ -166,7 +171,7 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     }
     if context.session.login.is_stranger() {
         let is_undecided = context.session.login.is_undecided(&context.server.access);
-        return context.out.error(if is_undecided { NOT_READY } else { HELLO_FIRST });
+        return context.reply_error(&if is_undecided { NOT_READY } else { HELLO_FIRST.into() });
     }
     context.session.version = version;
     context.connection.data.shown.lock(|shown| shown.resp3 = version == Version::Three);
@@ -232,30 +237,21 @@ pub(super) fn client(context: &mut Context<'_>, subcommand: Subcommand, words: A
         Subcommand::List | Subcommand::Kill | Subcommand::Unblock => {
             unreachable!("{subcommand:?} is about others")
         }
-        Subcommand::Pause => pause(context, words),
-        Subcommand::Unpause => {
-            context.server.pause.end();
-            context.out.ok();
-        }
+        Subcommand::Pause => pausing::pause(context, words),
+        Subcommand::Unpause => pausing::unpause(context),
+        Subcommand::NoEvict | Subcommand::NoTouch => match (subcommand, lower(words, 2).as_str()) {
+            (Subcommand::NoEvict, mode @ ("on" | "off")) => {
+                context.session.account.spare(mode == "on");
+                context.out.ok();
+            }
+            // Other policies do not note which keys are used.
+            (_, "on") if ["lru", "lfu"].iter().any(|end| context.server.policy().ends_with(end)) => {
+                context.out.error("ERR CLIENT NO-TOUCH is not supported with an LRU or LFU maxmemory-policy");
+            }
+            (_, "on" | "off") => context.out.ok(),
+            _ => context.out.error("ERR syntax error"),
+        },
     }
-}
-
-fn pause(context: &mut Context<'_>, words: Arguments<'_>) {
-    /// A longer pause is as good as one for ever.
-    const MAX_MILLISECONDS: i64 = 1 << 40;
-    let holds_all = match (words.len() > 3).then(|| lower(words, 3)).as_deref() {
-        None | Some("all") => true,
-        Some("write") => false,
-        _ => return context.out.error("ERR CLIENT PAUSE mode must be WRITE or ALL"),
-    };
-    match super::integer(words.get(2)) {
-        Ok(time @ 0..) => {
-            context.server.pause.begin(Duration::from_millis(time.min(MAX_MILLISECONDS) as u64), holds_all)
-        }
-        Ok(_) => return context.out.error("ERR timeout is negative"),
-        Err(_) => return context.out.error("ERR timeout is not an integer or out of range"),
-    }
-    context.out.ok();
 }
 
 /// `CLIENT SETINFO LIB-NAME name` and `LIB-VER version`: what libraries report about themselves.

@@ -19,10 +19,11 @@ use crate::listener::Connection;
 use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
 use crate::resp::push::request::FROZEN_PAUSE;
-use crate::resp::reply::error_text;
+use crate::resp::reply::ErrorLine;
 use crate::resp::state::ServerState;
 
-pub(super) const NO_SLOT_MAP: &str = "LOADING the node has not loaded the slot map yet";
+pub(super) const NO_SLOT_MAP: ErrorLine =
+    ErrorLine::transient("LOADING the node has not loaded the slot map yet");
 
 /// `WAIT replicas timeout`
 pub(super) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {
@@ -109,7 +110,7 @@ pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arg
         // The node would describe its own shard as the whole cluster. Clients ask another node.
         return match subcommand {
             Cluster::Slots => context.out.array(0),
-            _ => context.out.error(NO_SLOT_MAP),
+            _ => context.reply_error(&NO_SLOT_MAP),
         };
     }
     let shard = context.server.node.routes().map_or(FIRST_SHARD, |routes| routes.own.shard);
@@ -311,12 +312,12 @@ pub(in crate::resp) fn moved(
     connection: &Connection<Client>,
     words: Arguments<'_>,
     error: &Error,
-) -> Option<String> {
+) -> Option<ErrorLine> {
     if let Error::Moved { slot, shard: owner } = *error {
         let master = Layout::of(server, connection, owner).and_then(|shard| shard.nodes.into_iter().next());
         return Some(master.map_or_else(
-            || format!("CLUSTERDOWN no node of shard {owner} answers"),
-            |Endpoint { host, port, .. }| format!("MOVED {slot} {host}:{port}"),
+            || ErrorLine::Transient(format!("CLUSTERDOWN no node of shard {owner} answers").into()),
+            |Endpoint { host, port, .. }| ErrorLine::Moved(format!("MOVED {slot} {host}:{port}")),
         ));
     }
     let leader = match error {
@@ -327,7 +328,9 @@ pub(in crate::resp) fn moved(
         }
         Error::NotExecuted { reason: Refusal::NoLeader, .. } => {
             let outside = server.node.outside()?;
-            return Some(format!("{}: {outside}", error_text(error)));
+            return Some(ErrorLine::Transient(
+                format!("{}: {outside}", ErrorLine::from(error).text()).into(),
+            ));
         }
         _ => return None,
     };
@@ -340,5 +343,5 @@ pub(in crate::resp) fn moved(
         nodes.iter().find(|node| node.id == leader.0 && node.id != status.id)?;
     let first_key = redis::find(&words).and_then(|spec| spec.keys_of(&words).next());
     let slot = first_key.map_or(0, |(index, _)| slot(words.get(index)));
-    Some(format!("MOVED {slot} {host}:{port}"))
+    Some(ErrorLine::Moved(format!("MOVED {slot} {host}:{port}")))
 }

@@ -5,6 +5,7 @@
 
 use std::sync::atomic::Ordering;
 
+use kv_config::SyncMode;
 use kv_config::stored::{self, CHANNELS_SETTING, POLICY_NAMES, POLICY_SETTING, Stored};
 use kv_node::shards::Port;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
@@ -15,7 +16,7 @@ use kv_store::redis::{Config, wrong_arguments};
 
 use super::{Context, integer, lower};
 use crate::resp::decode::Arguments;
-use crate::resp::reply;
+use crate::resp::reply::ErrorLine;
 use crate::resp::state::ServerState;
 
 const MEMORY: &str = "maxmemory";
@@ -48,7 +49,7 @@ pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Argum
         Config::Set if !words.len().is_multiple_of(2) => context.fail(wrong_arguments("config|set")),
         Config::Set => match await_settings(context).and_then(|()| set(context, words)) {
             Ok(()) => context.out.ok(),
-            Err(error) => context.out.error(&error),
+            Err(line) => context.reply_error(&line),
         },
         Config::ResetStat => {
             context.server.statistics.reset_totals();
@@ -74,7 +75,7 @@ fn all(context: &Context<'_>, mut is_asked: impl FnMut(&str) -> bool) -> Vec<(&'
         (PERCENTILES, &|| percentiles().join(" ")),
         (SAVE, &|| save_points().unwrap_or_default()),
         ("appendonly", &|| yes_if(server.lifecycle.is_append_only())),
-        ("appendfsync", &|| "always".into()),
+        ("appendfsync", &|| if node.settings().sync == SyncMode::Full { "always" } else { "no" }.into()),
         (MEMORY, &|| server.node.memory().limit().to_string()),
         (POLICY_SETTING, &|| server.policy().into()),
         (CHANNELS_SETTING, &|| {
@@ -118,13 +119,13 @@ fn files(server: &ServerState) -> Vec<(&'static str, String)> {
 }
 
 /// Waits until a node that starts has applied the settings that are kept with the data.
-pub(super) fn await_settings(context: &mut Context<'_>) -> Result<(), String> {
+pub(super) fn await_settings(context: &mut Context<'_>) -> Result<(), ErrorLine> {
     let server = context.server;
     if server.access.knew_users() {
         return Ok(());
     }
     let applied = context.ask_cluster(|_, deadline| server.node.state_now(deadline).map(drop));
-    applied.map_err(|_| reply::error_text(&Error::refused(Refusal::Starting)))
+    applied.map_err(|_| Error::refused(Refusal::Starting).into())
 }
 
 fn get(context: &mut Context<'_>, words: Arguments<'_>) {
@@ -142,9 +143,9 @@ fn get(context: &mut Context<'_>, words: Arguments<'_>) {
     ]);
     if !context.server.access.knew_users()
         && stored.any(|name| is_asked(name))
-        && let Err(error) = await_settings(context)
+        && let Err(line) = await_settings(context)
     {
-        return context.out.error(&error);
+        return context.reply_error(&line);
     }
     let chosen = all(context, is_asked);
     context.out.map(chosen.len(), context.session.version);
@@ -155,7 +156,7 @@ fn get(context: &mut Context<'_>, words: Arguments<'_>) {
 }
 
 /// Changes all settings of a command, or none.
-fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
+fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), ErrorLine> {
     let known = all(context, |_| true);
     let mut names: Vec<&str> = Vec::new();
     let mut changes = Vec::new();
@@ -168,7 +169,9 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
         // The value may be a password: errors do not repeat it.
         let Some((name, present)) = known.iter().find(|(own, _)| *own == name) else {
             let shown: String = name.chars().take(128).collect();
-            return Err(format!("ERR Unknown option or number of arguments for CONFIG SET - '{shown}'"));
+            return Err(
+                format!("ERR Unknown option or number of arguments for CONFIG SET - '{shown}'").into()
+            );
         };
         let failed = |reason: &str| {
             format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")
@@ -177,7 +180,7 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
         let value = words.get(index + 1);
         let kept_as = row.map_or(*name, |row| row.names[0]);
         if names.contains(&kept_as) {
-            return Err(failed("duplicate parameter"));
+            return Err(failed("duplicate parameter").into());
         }
         names.push(kept_as);
         let value = match row.map(|row| &row.range) {
@@ -207,7 +210,7 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
     }
     let kept = keep(context, changes);
     context.audit(words, &kept);
-    kept.map_err(|error| reply::error_text(&error))?;
+    kept?;
     if let (Some(file), Some(new)) = (&context.server.rdb_file, save_points) {
         file.save_points.lock(|own| *own = new);
     }

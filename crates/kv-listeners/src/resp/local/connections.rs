@@ -23,6 +23,7 @@ use crate::resp::decode::Arguments;
 use crate::resp::other_nodes::{OtherNode, Silence};
 use crate::resp::push::blocked::End;
 use crate::resp::push::redirects::Receiver;
+use crate::resp::reply::ErrorLine;
 use crate::resp::state::ServerState;
 
 const SYNTAX: &str = "ERR syntax error";
@@ -76,8 +77,8 @@ pub(super) fn execute(context: &mut Context<'_>, words: Arguments<'_>) {
         return context.fail(kv_store::redis::too_many_arguments(&words));
     }
     let words: Vec<Bytes> = words.tail(1).map(Bytes::copy_from_slice).collect();
-    if let Err(error) = reply(context, &words) {
-        context.out.error(&error);
+    if let Err(line) = reply(context, &words) {
+        context.reply_error(&line);
     }
 }
 
@@ -93,11 +94,11 @@ pub(in crate::resp) fn answer_node(server: &ServerState, words: &[Bytes]) -> Res
 ///
 /// # Errors
 /// A node that may have it does not answer.
-pub(super) fn find(context: &Context<'_>, id: u64) -> Result<Option<Receiver>, String> {
+pub(super) fn find(context: &Context<'_>, id: u64) -> Result<Option<Receiver>, ErrorLine> {
     let words = ["list".into(), "id".into(), word(id)];
     let answers = Question::parse(&words)?.ask(context, &words)?;
     match (answers.all.count, answers.silent.first()) {
-        (0, Some((node, silence))) => Err(node.error(*silence)),
+        (0, Some((node, silence))) => Err(node.error(*silence).into()),
         (0, None) => Ok(None),
         _ => Ok(Some(Receiver { id, node: answers.found_at })),
     }
@@ -162,12 +163,12 @@ pub(super) fn describe(connection: &Connection<Client>) -> String {
     line
 }
 
-fn reply(context: &mut Context<'_>, words: &[Bytes]) -> Result<(), String> {
+fn reply(context: &mut Context<'_>, words: &[Bytes]) -> Result<(), ErrorLine> {
     let question = Question::parse(words)?;
     let Question { action, filter } = &question;
     if let Some(user) = filter.user.as_ref().filter(|user| context.server.access.users().user(user).is_none())
     {
-        return Err(format!("ERR No such user '{}'", text(user)));
+        return Err(format!("ERR No such user '{}'", text(user)).into());
     }
     let kills_caller = *action == Action::Kill && !filter.skips_caller && filter.fits(context.connection);
     let Answers { all, silent, .. } = question.ask(context, words)?;
@@ -180,9 +181,11 @@ fn reply(context: &mut Context<'_>, words: &[Bytes]) -> Result<(), String> {
     let matters = |silence| !is_complete && (!is_overview || silence == Silence::Unreachable);
     match (action, silent.iter().find(|(_, silence)| matters(*silence))) {
         (Action::Kill, Some((node, silence))) => {
-            return Err(format!("{}. Connections closed at the other nodes: {count}", node.error(*silence)));
+            return Err(
+                format!("{}. Connections closed at the other nodes: {count}", node.error(*silence)).into()
+            );
         }
-        (_, Some((node, silence))) => return Err(node.error(*silence)),
+        (_, Some((node, silence))) => return Err(node.error(*silence).into()),
         (Action::List, None) => context.out.verbatim(&all.lines, context.session.version),
         (Action::Kill, None) if words.len() == 2 && count == 0 => return Err("ERR No such client".into()),
         (Action::Kill, None) if words.len() == 2 => context.out.ok(),
@@ -218,17 +221,17 @@ impl Question {
     }
 
     /// Has this node answer, and the other nodes that may have such connections.
-    fn ask(&self, context: &Context<'_>, words: &[Bytes]) -> Result<Answers, String> {
+    fn ask(&self, context: &Context<'_>, words: &[Bytes]) -> Result<Answers, ErrorLine> {
         let server = context.server;
         let is_local = server.port_of(context.connection.local.port()) == Port::Cluster;
         let foreign: Vec<u64> =
             self.filter.ids.iter().flatten().copied().filter(|id| server.is_foreign(*id)).collect();
         if let Some(id) = foreign.first().filter(|_| is_local) {
-            return Err(format!("ERR client ID {id} is from another node, or from before a restart"));
+            return Err(format!("ERR client ID {id} is from another node, or from before a restart").into());
         }
         let asks_others = !is_local && (self.filter.ids.is_none() || !foreign.is_empty());
         if asks_others && server.node.lacks_slot_map() {
-            return Err(NO_SLOT_MAP.to_owned());
+            return Err(NO_SLOT_MAP);
         }
         let mut answers =
             Answers { all: self.answer(server, Some(context.connection.id)), ..Answers::default() };

@@ -20,7 +20,7 @@ use super::{Context, lower};
 use crate::resp::decode::Arguments;
 use crate::resp::hot_keys::{Metric, Plan, Report};
 use crate::resp::other_nodes::Silence;
-use crate::resp::reply::error_text;
+use crate::resp::reply::ErrorLine;
 use crate::resp::state::ServerState;
 
 /// The name of the question to other nodes. An [`Order`] follows it.
@@ -38,7 +38,7 @@ enum Order {
 pub(super) fn execute(context: &mut Context<'_>, subcommand: Subcommand, words: Arguments<'_>) {
     match reply(context.server, subcommand, words, &context.session.login.rights()) {
         Ok(reply) => context.out.reply(&reply, context.session.version),
-        Err(error) => context.out.error(&error),
+        Err(line) => context.reply_error(&line),
     }
 }
 
@@ -61,11 +61,11 @@ fn reply(
     subcommand: Subcommand,
     words: Arguments<'_>,
     user: &User,
-) -> Result<Reply, String> {
+) -> Result<Reply, ErrorLine> {
     let plan = (subcommand == Subcommand::Start).then(|| parse(server, words)).transpose()?;
-    server.node.change_feed().check_version().map_err(|error| error_text(&error))?;
+    server.node.change_feed().check_version()?;
     if server.node.lacks_slot_map() {
-        return Err(NO_SLOT_MAP.to_owned());
+        return Err(NO_SLOT_MAP);
     }
     let mut reports = order_all(server, Order::Report)?;
     // A node that was down may have an earlier session.
@@ -77,16 +77,17 @@ fn reply(
         (Subcommand::Get, _) => return Ok(Reply::Array(vec![describe(&reports, &sight(server, user)?)])),
         (Subcommand::Stop, false) => return Ok(Reply::Null),
         (Subcommand::Stop, true) => Order::Stop,
-        (Subcommand::Start, true) => return Err("ERR hotkey tracking session already in progress".to_owned()),
+        (Subcommand::Start, true) => return Err("ERR hotkey tracking session already in progress".into()),
         (Subcommand::Reset, true) => {
-            return Err("ERR hotkey tracking session in progress, stop tracking first".to_owned());
+            return Err("ERR hotkey tracking session in progress, stop tracking first".into());
         }
         (Subcommand::Start | Subcommand::Reset, false) => {
             let start_ms = (unix_time().as_millis() as u64).max(newest.map_or(0, |newest| newest + 1));
             Order::Plan(plan.map(|plan| Plan { start_ms, ..plan }))
         }
     };
-    order_all(server, order).map(|_| Reply::OK)
+    order_all(server, order)?;
+    Ok(Reply::OK)
 }
 
 /// Nodes that are down or do not answer are left out: hot keys are wanted most in an incident.

@@ -169,6 +169,7 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
         put(name, &bytes);
         put(&[name, "_human"].concat(), &human(bytes));
     }
+    put("used_memory_peak_perc", &format_args!("{:.2}%", 100.0 * used as f64 / peak.max(1) as f64));
     put("used_memory_dataset", &dataset);
     put("number_of_cached_scripts", &source.server.node.remembered_scripts());
     put("used_memory_overhead", &used.saturating_sub(dataset));
@@ -264,8 +265,7 @@ fn persistence_section(source: &Source<'_>, put: Put<'_>) {
     } else {
         put("rdb_bgsave_in_progress", &0);
         put("rdb_changes_since_last_save", &status.applied_index.saturating_sub(status.snapshot_index));
-        // As `LASTSAVE`: every acknowledged write is on disk.
-        put("rdb_last_save_time", &unix_time().as_secs());
+        put("rdb_last_save_time", &source.server.last_save());
         put("rdb_last_bgsave_status", &verdict([Job::SnapshotSave, Job::SnapshotFile]));
     }
     put("failing_jobs", &Vec::from_iter(failing.keys().copied()).join(","));

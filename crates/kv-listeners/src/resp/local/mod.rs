@@ -23,6 +23,8 @@ mod latency;
 
 mod layout;
 
+pub(super) mod pausing;
+
 mod role;
 
 mod saving;
@@ -44,6 +46,7 @@ use kv_protocol::command::{Error, ReadMode};
 use kv_store::acl::Directory;
 use kv_store::redis::audit::{Actor, Outcome};
 use kv_store::redis::{Client as Subcommand, ErrorReply, Local, Run, Spec, Words};
+use kv_values::budget::Account;
 
 use super::access::Login;
 use super::client::Client;
@@ -54,6 +57,7 @@ use super::ports::PortKind;
 use super::push::tracking::Tracking;
 use super::rdb_file::Save;
 use super::replication::Handshake;
+use super::reply::{ErrorLine, Standing};
 use super::sentinel_clients::Token;
 use super::state::ServerState;
 use crate::listener::Connection;
@@ -111,7 +115,11 @@ pub(super) struct Session {
     /// It has stopped the node, so its connection ends with the process.
     pub(super) has_shut_down: bool,
     /// A `BGSAVE` within `EXEC`, which begins after the writes of the transaction.
-    pub(super) scheduled_save: Option<Save>,
+    scheduled_save: Option<Save>,
+    /// A `CLIENT PAUSE` within `EXEC`, which holds the store after the writes of the transaction.
+    scheduled_pause: Option<pausing::Order>,
+    /// The connection's account in the memory budget.
+    account: Account,
     /// Who the client is.
     pub(super) login: Login,
     /// The database that `SELECT` has chosen.
@@ -146,12 +154,14 @@ pub(super) struct Session {
 
 impl Session {
     /// Returns the session of a new connection.
-    pub(super) fn new(login: Login) -> Session {
+    pub(super) fn new(login: Login, account: Account) -> Session {
         Session {
             version: Version::default(),
             quit: false,
             has_shut_down: false,
             scheduled_save: None,
+            scheduled_pause: None,
+            account,
             login,
             database: 0,
             replies: Replies::Sent,
@@ -184,6 +194,28 @@ impl Session {
             && self.login.follow(users, is_current);
         connection.data.note_login(&self.login);
         is_there
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        Standing { database: self.database, login: self.login.clone(), version: self.version }
+    }
+
+    /// Returns to an earlier database, user and protocol.
+    pub(super) fn return_to(&mut self, standing: Standing, connection: &Connection<Client>) {
+        Standing { database: self.database, login: self.login, version: self.version } = standing;
+        connection.data.note_login(&self.login);
+        connection.data.shown.lock(|shown| shown.resp3 = self.version == Version::Three);
+    }
+
+    /// Whether the last transaction has left work that must follow its writes.
+    pub(super) fn has_scheduled_work(&self) -> bool {
+        self.scheduled_save.is_some() || self.scheduled_pause.is_some()
+    }
+
+    /// Begins the work that the last transaction has left.
+    pub(super) fn begin_scheduled_work(&mut self, server: &ServerState) {
+        self.scheduled_save.take().into_iter().for_each(Save::spawn);
+        self.scheduled_pause.take().into_iter().for_each(|order| order.complete(server));
     }
 
     /// Notes that the client may have learnt of entries that this node has not applied.
@@ -249,6 +281,12 @@ impl Context<'_> {
         self.server.monitors.remove(self.connection.id);
         self.session.end_pushes(self.server, self.connection);
         self.session.quit = true;
+    }
+
+    /// Replies with an error. A transient one fails the rest of the pipeline.
+    fn reply_error(&mut self, line: &ErrorLine) {
+        self.session.pipeline.note_line(line);
+        self.out.error(line.text());
     }
 
     fn fail(&mut self, failure: ErrorReply) {

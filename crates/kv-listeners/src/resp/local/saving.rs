@@ -1,22 +1,34 @@
-//! `SAVE`, `BGSAVE`, `BGREWRITEAOF`, `LASTSAVE` and `SHUTDOWN`. Without `rdb_file` a save writes
-//! nothing: the log has every acknowledged write on disk.
+//! `SAVE`, `BGSAVE`, `BGREWRITEAOF`, `LASTSAVE` and `SHUTDOWN`. A backup script copies a file after a
+//! save, so a save that would write none is refused.
 
 use std::sync::atomic::Ordering;
 
-use kv_process::runtime::date::unix_time;
+use kv_node::shards::Port;
 
 use super::{Context, lower};
 use crate::resp::decode::Arguments;
-use crate::resp::rdb_file::{Occasion, Saving};
+use crate::resp::rdb_file::{Occasion, Save, Saving};
 
 const IN_PROGRESS: &str = "ERR Background save already in progress";
+const NO_FILE: &str =
+    "ERR this node has no RDB file: set rdb_file, or run kvctl backup. Its log has every acknowledged write";
+
+/// Takes the right to write the file, or returns the error for the client.
+fn begin(context: &Context<'_>) -> Result<Save, &'static str> {
+    let server = context.server;
+    let file = server.rdb_file.as_ref().ok_or(NO_FILE)?;
+    // A client of the plain port sees the keys of all shards, and the file would have those of one.
+    if server.node.routes().is_some() && server.port_of(context.connection.local.port()) != Port::Cluster {
+        return Err("ERR the store has shards: save at the cluster port of each one, or run kvctl export");
+    }
+    file.try_begin().ok_or(IN_PROGRESS)
+}
 
 pub(super) fn save(context: &mut Context<'_>) {
-    let Some(file) = &context.server.rdb_file else { return context.out.ok() };
-    match file.try_begin().map(|save| save.run()) {
-        None => context.out.error(IN_PROGRESS),
-        Some(Ok(())) => context.out.ok(),
-        Some(Err(problem)) => context.out.error(&format!("ERR cannot write the RDB file: {problem}")),
+    match begin(context).map(Save::run) {
+        Err(error) => context.out.error(error),
+        Ok(Ok(())) => context.out.ok(),
+        Ok(Err(problem)) => context.out.error(&format!("ERR cannot write the RDB file: {problem}")),
     }
     // The requests after it get their full time.
     context.session.pipeline.renew();
@@ -27,14 +39,15 @@ pub(super) fn bgsave(context: &mut Context<'_>, words: Arguments<'_>) {
     if words.len() > 2 || (words.len() == 2 && lower(words, 1) != "schedule") {
         return context.out.error("ERR syntax error");
     }
-    if let Some(file) = &context.server.rdb_file {
-        let Some(save) = file.try_begin() else { return context.out.error(IN_PROGRESS) };
-        if context.session.is_in_exec {
-            context.session.scheduled_save = Some(save);
-            return context.out.simple("Background saving scheduled");
-        }
-        save.spawn();
+    let save = match begin(context) {
+        Ok(save) => save,
+        Err(error) => return context.out.error(error),
+    };
+    if context.session.is_in_exec {
+        context.session.scheduled_save = Some(save);
+        return context.out.simple("Background saving scheduled");
     }
+    save.spawn();
     context.out.simple("Background saving started");
 }
 
@@ -44,13 +57,12 @@ pub(super) fn rewrite_append_only(context: &mut Context<'_>) {
         true => context
             .out
             .error("ERR only a shutdown writes the append-only files: use BGSAVE, and copy the RDB file"),
-        false => context.out.simple("Background append only file rewriting started"),
+        false => context.out.error("ERR this node has no append-only files, and compacts its log by itself"),
     }
 }
 
 pub(super) fn lastsave(context: &mut Context<'_>) {
-    let file = context.server.rdb_file.as_ref();
-    context.out.count(file.map_or_else(|| unix_time().as_secs(), |file| file.status().saved_at));
+    context.out.count(context.server.last_save());
 }
 
 /// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]`. As in Redis, success has no reply, and the

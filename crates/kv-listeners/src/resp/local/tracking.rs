@@ -10,6 +10,7 @@ use super::{Context, Session, connections, integer, lower};
 use crate::resp::client::Client;
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::push::tracking::Tracking;
+use crate::resp::reply::ErrorLine;
 use crate::resp::state::ServerState;
 
 /// Most prefixes of one client. Each new one is compared with all others.
@@ -62,16 +63,11 @@ pub(super) fn tracking(context: &mut Context<'_>, words: Arguments<'_>) {
             context.server.registrar.need_all();
             context.out.ok();
         }
-        Err(error) => {
-            if error.starts_with("TRYAGAIN ") {
-                context.session.pipeline.fail();
-            }
-            context.out.error(&error);
-        }
+        Err(line) => context.reply_error(&line),
     }
 }
 
-fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>, String> {
+fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>, ErrorLine> {
     const SYNTAX: &str = "ERR syntax error";
     let mut new = Tracking::default();
     let mut prefixes = Vec::new();
@@ -109,19 +105,19 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
     if !broadcasts && !prefixes.is_empty() {
         return Err("ERR PREFIX option requires BCAST mode to be enabled".into());
     } else if old.is_some_and(|old| old.prefixes.is_some() != broadcasts) {
-        return Err(format!("ERR You can't switch BCAST mode on/off{}", &again[4..]));
+        return Err(format!("ERR You can't switch BCAST mode on/off{}", &again[4..]).into());
     } else if broadcasts && new.opts_in.is_some() {
         return Err("ERR OPTIN and OPTOUT are not compatible with BCAST".into());
     } else if opts_in && opts_out {
         return Err("ERR You can't use both OPTIN and OPTOUT".into());
     } else if old.and_then(|old| old.opts_in).zip(new.opts_in).is_some_and(|(old, new)| old != new) {
-        return Err(format!("ERR You can't switch OPTIN/OPTOUT {again}"));
+        return Err(format!("ERR You can't switch OPTIN/OPTOUT {again}").into());
     } else if !broadcasts {
         return Ok(Some(new));
     }
     let mut all = old.and_then(|old| old.prefixes.clone()).unwrap_or_default();
     if all.len() + prefixes.len() > MAX_PREFIXES {
-        return Err(format!("ERR a client tracks at most {MAX_PREFIXES} prefixes"));
+        return Err(format!("ERR a client tracks at most {MAX_PREFIXES} prefixes").into());
     }
     for (index, prefix) in prefixes.iter().enumerate() {
         let others = all
@@ -134,7 +130,7 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
             let [prefix, other] = [prefix, other].map(|text| String::from_utf8_lossy(text));
             return Err(format!(
                 "ERR Prefix '{prefix}' overlaps with {which} prefix '{other}'. Prefixes for a single client must not overlap."
-            ));
+            ).into());
         }
     }
     all.extend(if prefixes.is_empty() { vec![Bytes::new()] } else { prefixes });

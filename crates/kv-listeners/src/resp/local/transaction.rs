@@ -25,7 +25,7 @@ use crate::listener::Connection;
 use crate::resp::client::Client;
 use crate::resp::decode::{Arguments, Kept};
 use crate::resp::encode::Output;
-use crate::resp::reply::Part;
+use crate::resp::reply::{ErrorLine, Part};
 use crate::resp::state::ServerState;
 
 /// The code shows client libraries that the transaction had no effect.
@@ -102,11 +102,11 @@ impl Watching {
         }
     }
 
-    /// Notes a WATCH that is answered with `error`, so that its keys may change unseen.
-    pub(in crate::resp) fn fail(&mut self, words: Arguments<'_>, error: &str) {
+    /// Notes a WATCH that is answered with `line`, so that its keys may change unseen.
+    pub(in crate::resp) fn fail(&mut self, words: Arguments<'_>, line: &ErrorLine) {
         self.has_failed = true;
         // A redirected client watches at another node.
-        if error.starts_with("MOVED") {
+        if matches!(line, ErrorLine::Moved(_)) {
             return;
         }
         for key in words.tail(1) {

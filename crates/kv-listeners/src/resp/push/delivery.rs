@@ -21,6 +21,7 @@ use super::tracking::{KeyChanges, TrackingTable};
 use crate::api::NodeApi;
 use crate::listener::Listener;
 use crate::resp::client::Client;
+use crate::resp::reply::ErrorLine;
 
 /// The number of events after which the fiber yields to others of its worker.
 const TURN_EVENTS: usize = 64;
@@ -67,11 +68,11 @@ impl Delivery {
 
     /// # Errors
     /// The log is not current. The text is for a client that wants to subscribe or to cache.
-    pub(in crate::resp) fn await_current_log(&self) -> Result<(), String> {
+    pub(in crate::resp) fn await_current_log(&self) -> Result<(), ErrorLine> {
         let deadline = time::now() + LAG_WAIT.0;
         while !self.node.has_current_log() {
             if time::now() >= deadline || self.listener.is_stopping() {
-                return Err(format!("TRYAGAIN {NOT_CURRENT}"));
+                return Err(ErrorLine::Transient(format!("TRYAGAIN {NOT_CURRENT}").into()));
             }
             time::sleep(LAG_WAIT.1);
         }

@@ -15,6 +15,9 @@ pub(in crate::group) trait Task: Send {
     /// Whether a closed [gate](crate::group::gate) holds it.
     fn is_held(&self) -> bool;
 
+    /// Whether one of its operations may change the keys of clients, so that a pause holds it.
+    fn changes_keys(&self) -> bool;
+
     /// Returns whether the client still waits. From now on it cannot take the job back.
     fn take(&mut self) -> bool;
 
