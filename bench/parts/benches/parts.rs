@@ -14,10 +14,10 @@ use fiber_runtime::sync::channel;
 use fiber_runtime::{Runtime, spawn, yield_now};
 use kv_listeners::resp::decode::{Batch, Decoder, Limits};
 use kv_listeners::resp::encode::Output;
-use kv_protocol::command::{Command, Write};
+use kv_protocol::command::Write;
 use kv_store::machine::KvMachine;
 use raft_core::core::{Entry, EntryId, EntryKind, NodeId};
-use raft_core::replica::StateMachine;
+
 use raft_core::sim::SimDisk;
 use raft_core::wal::{self, Wal, WalConfig};
 
@@ -174,13 +174,8 @@ fn store(criterion: &mut Criterion) {
         |index: u64| Bytes::from(format!("key:{:012}", index.wrapping_mul(0x9e37_79b9_7f4a_7c15) % KEYS));
     let value = Bytes::from(vec![b'x'; VALUE]);
     let mut machine = KvMachine::new();
-    let mut index = 0;
-    let mut write = |machine: &mut KvMachine, write: Write| {
-        index += 1;
-        let output = machine.apply(EntryId { term: 1, index }, Command::from(write).encode());
-        machine.applied(index);
-        output
-    };
+    let write =
+        |machine: &mut KvMachine, write: Write| machine.execute(1, |batch| batch.execute_write(write));
     for place in 0..KEYS {
         write(&mut machine, Write::Put { key: key(place), value: value.clone() });
     }

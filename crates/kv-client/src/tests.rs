@@ -43,7 +43,7 @@ struct Fake {
 
 struct State {
     machine: KvMachine,
-    index: u64,
+
     faults: VecDeque<Fault>,
     writes: Vec<Request>,
 }
@@ -72,9 +72,7 @@ impl Kv for Service {
         for request in batch {
             match &request {
                 Request::Write(command) => {
-                    state.index += 1;
-                    let outcome = state.machine.apply_command(state.index, command.encode());
-                    state.machine.publish(state.index);
+                    let outcome = state.machine.execute(1, |batch| batch.execute_write(command.clone()));
                     answers.push(Ok(Response::Written(outcome)));
                     state.writes.push(request);
                 }
@@ -95,12 +93,8 @@ impl Kv for Service {
 }
 
 fn serve(faults: &[Fault], leader: Option<SocketAddr>) -> (Arc<Fake>, ServerHandle) {
-    let state = State {
-        machine: KvMachine::new(),
-        index: 0,
-        faults: faults.iter().copied().collect(),
-        writes: Vec::new(),
-    };
+    let state =
+        State { machine: KvMachine::new(), faults: faults.iter().copied().collect(), writes: Vec::new() };
     let leader = leader.map(|leader| leader.to_string()).unwrap_or_default();
     let fake = Arc::new(Fake { state: Mutex::new(state), leader });
     let service = KvServer::new(Service(Arc::clone(&fake)));

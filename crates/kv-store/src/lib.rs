@@ -22,3 +22,4 @@ pub mod pace;
 pub mod per_thread;
 pub mod redis;
 pub mod replication;
+pub mod requests;

@@ -2,7 +2,7 @@
 //! snapshot and restart.
 //!
 //! Clients number their writes and send the same write again, to other nodes and sometimes twice at
-//! once, until they know its outcome. The tests check the five properties of the paper, equal
+//! once, until they know its outcome. A leader executes a write, and logs its effects. The tests check the five properties of the paper, equal
 //! states for equal logs, the linearizability of the whole history, and that every write was
 //! applied exactly once.
 //!
@@ -21,8 +21,9 @@ use kv_protocol::command::{
     Call, Choice, Command, CommandError, Compare, Outcome, Program, Read, ReadOutcome, Reply, Session, Test,
     Write, program,
 };
-use kv_store::keyspace::Store;
+use kv_store::keyspace::{Store, WriteBatch};
 use kv_store::machine::KvMachine;
+use kv_store::redis;
 use moon_testkit::effort::few_or_all;
 use moon_tests::history::{End, History};
 use moon_tests::linearizability::{Limits, Verdict, check};
@@ -81,9 +82,39 @@ struct Run {
     cluster: Arc<SimCluster<Machine>>,
     /// The read side of each node in its current life.
     stores: Arc<Mutex<BTreeMap<NodeId, Store>>>,
+    /// A node executes one write at a time.
+    turns: BTreeMap<NodeId, fiber_runtime::sync::Mutex<()>>,
     history: Mutex<History<KvInput, KvOutput>>,
     calm: AtomicBool,
     served: AtomicU64,
+}
+
+impl Run {
+    /// Has a node execute `body` on its applied state when its clock shows `now`, and append the
+    /// effects. The log refuses them unless the node leads and has applied its whole log. Returns
+    /// `None` if the entry was refused, or is not applied after `timeout`.
+    fn execute<T>(
+        &self,
+        node: NodeId,
+        now: u64,
+        timeout: Duration,
+        body: impl FnOnce(&mut WriteBatch<'_>) -> T,
+    ) -> Option<T> {
+        let deadline = time::now() + timeout;
+        let _turn = self.turns[&node].lock_until(deadline)?;
+        let member = self.cluster.member(node)?;
+        let store = self.stores.lock().unwrap()[&node].clone();
+        let id = EntryId { term: member.replica.standing().1, index: store.summary().applied_index + 1 };
+        let (entry, result) = store.make_entry(id.index, now, body);
+        let mut appending = member.replica.append_at(id).append(vec![entry], deadline);
+        while time::now() < deadline {
+            if let Some(applied) = appending.try_wait() {
+                return applied.ok().map(|_| result);
+            }
+            time::sleep(Duration::from_millis(1));
+        }
+        None
+    }
 }
 
 /// One client with its session.
@@ -103,37 +134,40 @@ impl Client {
     /// Sends `write` under its number until its outcome is known. `None` if that took too long.
     fn send(&mut self, sequence: u64, write: Write) -> Option<Outcome> {
         let session = Some(Session { client_id: u128::from(self.id) + 1, sequence });
-        let command = Command { session, write }.encode();
+        let command = Command { session, write };
         for _ in 0..40 {
             let cluster = &self.run.cluster;
             let node =
                 cluster.leader().filter(|_| self.rng.chance(0.8)).unwrap_or(*self.rng.pick(cluster.ids()));
             let pause = self.rng.duration(&(Duration::from_millis(2)..Duration::from_millis(60)));
-            let Some(member) = cluster.member(node) else {
-                time::sleep(pause);
-                continue;
-            };
+            let now = self.clock();
             if self.rng.chance(0.15) {
                 // A delayed copy: it arrives at any time, at any node.
-                let (cluster, copy) = (Arc::clone(cluster), command.clone());
-                let node = *self.rng.pick(cluster.ids());
+                let run = Arc::clone(&self.run);
+                let copy = command.clone();
+                let node = *self.rng.pick(run.cluster.ids());
                 let delay = self.rng.duration(&(Duration::ZERO..Duration::from_millis(900)));
                 fiber_runtime::spawn(move || {
                     time::sleep(delay);
-                    if let Some(member) = cluster.member(node) {
-                        let _ = member.replica.propose(vec![copy], time::now() + Duration::from_millis(300));
-                    }
+                    run.execute(node, now, Duration::from_millis(300), |batch| batch.execute_write(copy));
                 })
                 .detach();
             }
-            let deadline =
-                time::now() + self.rng.duration(&(Duration::from_millis(20)..Duration::from_millis(600)));
-            if let Ok(mut outputs) = member.replica.propose(vec![command.clone()], deadline) {
-                return outputs.pop().map(|(_, outcome)| outcome);
+            let timeout = self.rng.duration(&(Duration::from_millis(20)..Duration::from_millis(600)));
+            if let Some(outcome) =
+                self.run.execute(node, now, timeout, |batch| batch.execute_write(command.clone()))
+            {
+                return Some(outcome);
             }
             time::sleep(pause);
         }
         None
+    }
+
+    /// Returns the date of some node. The clocks of the nodes disagree.
+    fn clock(&mut self) -> u64 {
+        let since = time::now().saturating_duration_since(self.began).as_millis() as u64;
+        1_700_000_000_000 + since + self.rng.below(500)
     }
 
     /// A linearizable read at some node.
@@ -196,13 +230,10 @@ impl Client {
         } else {
             Program::Transaction { watched: Vec::new(), calls }
         };
-        let since = time::now().saturating_duration_since(self.began).as_millis() as u64;
-        let clock = 1_700_000_000_000 + since + self.rng.below(500);
-        let cluster = &self.run.cluster;
-        if let Some(member) = cluster.leader().and_then(|leader| cluster.member(leader)) {
-            let entry = program::entry_with(program::Rules::Corrected, clock, 1 << 20, 300, &[program]);
+        let now = self.clock();
+        if let Some(leader) = self.run.cluster.leader() {
             // Whether it is executed is not known, and does not matter.
-            let _ = member.replica.propose(vec![entry], time::now() + Duration::from_millis(300));
+            self.run.execute(leader, now, Duration::from_millis(300), |batch| redis::run(batch, &program));
         }
     }
 
@@ -338,6 +369,7 @@ fn run(nodes: usize, seed: u64, totals: &mut Totals) -> Result<u64, String> {
         let run = Arc::new(Run {
             cluster: Arc::clone(&cluster),
             stores,
+            turns: cluster.ids().iter().map(|id| (*id, Default::default())).collect(),
             history: Mutex::default(),
             calm: AtomicBool::new(false),
             served: AtomicU64::new(0),
@@ -424,11 +456,9 @@ fn same_seed_gives_the_same_run() {
 fn older_number_of_a_session_is_refused_and_a_repeated_one_answered() {
     // The same without a cluster: the runs above depend on it.
     let mut machine = KvMachine::new();
-    let mut index = 0;
     let mut apply = |sequence, write| {
-        index += 1;
         let session = Some(Session { client_id: 7, sequence });
-        machine.apply_command(index, Command { session, write }.encode())
+        machine.execute(1, |batch| batch.execute_write(Command { session, write }))
     };
     let append =
         |value: &str| Write::Append { key: "k".into(), value: Bytes::copy_from_slice(value.as_bytes()) };

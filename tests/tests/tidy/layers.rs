@@ -72,7 +72,7 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
             &["keyspace"],
             &["replication"],
             &["redis"],
-            &["acl", "legacy"],
+            &["acl", "legacy", "requests"],
             &["machine"],
         ],
     ),

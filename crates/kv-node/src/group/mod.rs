@@ -45,7 +45,7 @@ mod roll_calls;
 pub mod cross_slot;
 mod freezes;
 mod freshness;
-pub(crate) mod requests;
+mod requests;
 mod scripts;
 mod summary;
 mod throttle;

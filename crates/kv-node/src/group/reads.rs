@@ -15,12 +15,13 @@ use kv_protocol::command::stop::{OVER_BUDGET, Stop};
 use kv_protocol::command::{Error, Program, Read, ReadOutcome, Refusal, Request, Response};
 use kv_store::keyspace::{View, WriteBatch};
 use kv_store::redis::WRONG_TYPE;
+use kv_store::requests::NOT_ROUTED;
 use kv_values::budget::{Budget, Part, SMALL_BYTES, Scratch};
 use kv_values::contain::contain;
 
 use super::dialect::Dialect;
 use super::operation::{Answer, BackgroundTask, Operation};
-use super::requests::NOT_ROUTED;
+
 use super::scripts::Context;
 use super::{Group, RequestOptions};
 

@@ -1,37 +1,14 @@
-//! The requests of clerks, as commands of Redis.
+//! The requests of the Rust client as operations of the executor.
 
-use bytes::Bytes;
 use kv_protocol::command::backend::answer_bytes;
-use kv_protocol::command::effect::{Effect, Remembered};
-use kv_protocol::command::program::encode_replies;
-use kv_protocol::command::{
-    Call, Command, CommandError, Condition, Error, Outcome, Program, Read, ReadOutcome, Reply, Request,
-    Response, Session, Write,
-};
-use kv_protocol::slots::FIRST_SHARD;
+use kv_protocol::command::{Error, Read, Request, Response};
 use kv_store::keyspace::WriteBatch;
-use kv_store::keyspace::sessions::{self, Admission};
-use kv_store::redis::{self, Needs, Route};
+use kv_store::redis::{Needs, Route};
+use kv_store::requests;
 
 use super::operation::{Answer, Operation};
 use super::scripts::Context;
 use super::{Group, RequestOptions};
-
-/// "Not my slot", as the table of sessions has it. [`Outcome`] is public and cannot grow, and no
-/// write that could be decoded has this one.
-const NOT_MY_SLOT: Outcome = Outcome::Failed(CommandError::Malformed);
-
-/// The answer of a shard to a read. A node that knows of the shards sends commands of Redis
-/// instead, and another one waits until it does.
-pub(super) const NOT_ROUTED: Error = Error::Migrating { slot: 0 };
-
-/// The errors of the commands below.
-const ERRORS: [CommandError; 4] = [
-    CommandError::NotAnInteger,
-    CommandError::Overflow,
-    CommandError::KeyTooLarge,
-    CommandError::ValueTooLarge,
-];
 
 impl Operation for Request {
     type Output = Response;
@@ -52,57 +29,8 @@ impl Operation for Request {
         answer_bytes(answer)
     }
 
-    fn execute(&self, write_batch: &mut WriteBatch<'_>, context: &mut Context<'_>) -> Answer<Request> {
-        let Command { session, write: change } = match self {
-            Request::Read(_) if write_batch.ownership().is_some() => return Err(NOT_ROUTED),
-            Request::Read(question) => {
-                let answer = read(question, |call| run(write_batch, call));
-                return answer.map(Response::Read).map_err(|error| Error::from_reply(&error));
-            }
-            Request::Write(command) => command,
-        };
-        if let Some(session) = session
-            && let Admission::Answered(outcome) =
-                sessions::admit(write_batch.session(session.client_id), *session, change)
-        {
-            if !context.dialect.has_effects() {
-                // Only the log knows the sessions then, see `Operation::is_opaque`.
-                write_batch.claim_revision();
-            }
-            if outcome == NOT_MY_SLOT
-                && let (Some(own), Route::Slot(slot)) = (write_batch.ownership(), self.route())
-            {
-                // If the slot has come back, the clerk begins again with its next number.
-                let owner = write_batch.redirect(slot).and_then(|it| it.owner).unwrap_or(own.shard);
-                return Err(Error::Moved { slot, shard: owner });
-            }
-            return Ok(Response::Written(outcome));
-        }
-        check_slot(write_batch, self, *session)?;
-        // Clerks compare revisions, so each of their writes has one.
-        let index = write_batch.claim_revision();
-        let revision = write_batch.shown_revision(index);
-        let outcome = match write(write_batch, change, revision) {
-            Ok(outcome) => outcome,
-            Err(error) => {
-                let known =
-                    ERRORS.into_iter().find(|known| error.strip_prefix("ERR ") == Some(&known.to_string()));
-                Outcome::Failed(known.ok_or_else(|| Error::from_reply(&error))?)
-            }
-        };
-        if let Some(session) = *session {
-            // Every node has the former value, so the log only names its key.
-            let mut logged = outcome.clone();
-            let mut value_of = None;
-            if let Some(key) = change.returned_key()
-                && let Some(value @ Some(_)) = logged.value_mut()
-            {
-                *value = None;
-                value_of = Some(key.clone());
-            }
-            write_batch.apply(Effect::Remember(Box::new(Remembered { session, outcome: logged, value_of })));
-        }
-        Ok(Response::Written(outcome))
+    fn execute(&self, write_batch: &mut WriteBatch<'_>, _: &mut Context<'_>) -> Answer<Request> {
+        requests::execute(write_batch, self)
     }
 
     fn read(
@@ -137,55 +65,6 @@ impl Operation for Request {
             None => batch.len(),
         }
     }
-
-    fn old_command(&self, answer: &Answer<Request>) -> Option<&Command> {
-        // Those members do not know the limits of this node.
-        let is_too_large = matches!(
-            answer,
-            Ok(Response::Written(Outcome::Failed(CommandError::KeyTooLarge | CommandError::ValueTooLarge)))
-        );
-        match self {
-            Request::Write(command) if !is_too_large => Some(command),
-            _ => None,
-        }
-    }
-
-    fn is_opaque(&self) -> bool {
-        matches!(self, Request::Write(command) if command.session.is_some() || matches!(command.write, Write::Choose(_)))
-    }
-
-    fn from_outcome(outcome: Outcome) -> Response {
-        Response::Written(outcome)
-    }
-}
-
-/// Refuses a write that is not for this shard. If another one has its slot, the session remembers
-/// that: a late copy of the request must not be executed when the slot has come back.
-fn check_slot(
-    write_batch: &mut WriteBatch<'_>,
-    request: &Request,
-    session: Option<Session>,
-) -> Result<(), Error> {
-    let Some(shard) = write_batch.ownership().map(|own| own.shard) else { return Ok(()) };
-    let redirect = match request.route() {
-        Route::Slot(slot) => write_batch.redirect(slot),
-        Route::Shared if shard != FIRST_SHARD => {
-            return Err(Error::from_reply("only shard 0 changes what shards share"));
-        }
-        Route::Any | Route::Shared => None,
-        Route::MultiShard | Route::All | Route::Refused => return Err(Error::CrossSlot),
-    };
-    let Some(redirect) = redirect else { return Ok(()) };
-    if let Some(session) = session
-        && redirect.owner.is_some()
-    {
-        write_batch.apply(Effect::Remember(Box::new(Remembered {
-            session,
-            outcome: NOT_MY_SLOT,
-            value_of: None,
-        })));
-    }
-    Err(redirect.error())
 }
 
 fn reads(batch: &[Request]) -> Vec<&Read> {
@@ -193,101 +72,4 @@ fn reads(batch: &[Request]) -> Vec<&Read> {
         .iter()
         .filter_map(|request| if let Request::Read(read) = request { Some(read) } else { None })
         .collect()
-}
-
-/// A command in the first database.
-fn command<'a>(name: &'static str, arguments: impl IntoIterator<Item = &'a Bytes>) -> Call {
-    Call {
-        database: 0,
-        words: [Bytes::from(name)].into_iter().chain(arguments.into_iter().cloned()).collect(),
-    }
-}
-
-fn run(write_batch: &mut WriteBatch<'_>, call: Call) -> Result<Reply, String> {
-    match redis::run(write_batch, &Program::Single(call)) {
-        Reply::Error(error) => Err(error.into_owned()),
-        reply => Ok(reply),
-    }
-}
-
-/// Executes a command in the first database.
-fn call<'a>(
-    write_batch: &mut WriteBatch<'_>,
-    name: &'static str,
-    arguments: impl IntoIterator<Item = &'a Bytes>,
-) -> Result<Reply, String> {
-    run(write_batch, command(name, arguments))
-}
-
-fn value(reply: Reply) -> Option<Bytes> {
-    if let Reply::Bulk(value) = reply { Some(value) } else { None }
-}
-
-pub(crate) fn number(reply: &Reply) -> i64 {
-    if let Reply::Integer(number) = reply { *number } else { 0 }
-}
-
-/// Answers a read with a command that `run` executes.
-pub(crate) fn read<E>(read: &Read, run: impl FnOnce(Call) -> Result<Reply, E>) -> Result<ReadOutcome, E> {
-    Ok(match read {
-        Read::Get { key } => ReadOutcome::Value(value(run(command("get", [key]))?)),
-        Read::MultiGet { keys } if keys.is_empty() => ReadOutcome::Values(Vec::new()),
-        Read::MultiGet { keys } => match run(command("mget", keys))? {
-            Reply::Array(values) => ReadOutcome::Values(values.into_iter().map(value).collect()),
-            _ => ReadOutcome::Values(Vec::new()),
-        },
-        Read::Exists { keys } if keys.is_empty() => ReadOutcome::Count(0),
-        Read::Exists { keys } => ReadOutcome::Count(number(&run(command("exists", keys))?) as u64),
-        Read::Length { key } => ReadOutcome::Length(number(&run(command("strlen", [key]))?) as u64),
-        Read::Count => ReadOutcome::Count(number(&run(command("dbsize", []))?) as u64),
-        Read::Scan { .. } => unreachable!("a page is read from the applied state"),
-    })
-}
-
-fn write(write_batch: &mut WriteBatch<'_>, write: &Write, revision: u64) -> Result<Outcome, String> {
-    Ok(match write {
-        Write::Put { key, value } => {
-            call(write_batch, "set", [key, value]).map(|_| Outcome::Done { revision })?
-        }
-        Write::Append { key, value } => {
-            Outcome::Length(number(&call(write_batch, "append", [key, value])?) as u64)
-        }
-        Write::Delete { keys } if keys.is_empty() => Outcome::Count(0),
-        Write::Delete { keys } => Outcome::Count(number(&call(write_batch, "del", keys)?) as u64),
-        Write::CompareAndSwap { key, expected, value: new } => {
-            match value(call(write_batch, "get", [key])?) {
-                current if current != *expected => Outcome::Swapped { swapped: false, current },
-                _ => call(write_batch, "set", [key, new])
-                    .map(|_| Outcome::Swapped { swapped: true, current: None })?,
-            }
-        }
-        Write::PutIf { key, value: new, condition, return_old } => {
-            let current = value(call(write_batch, "get", [key])?);
-            let stored = condition.holds(current.is_some());
-            if stored {
-                call(write_batch, "set", [key, new])?;
-            }
-            Outcome::Stored { stored, previous: if *return_old { current } else { None } }
-        }
-        Write::Increment { key, delta } => {
-            Outcome::Integer(number(&call(write_batch, "incrby", [key, &delta.to_string().into()])?))
-        }
-        Write::PutMany { pairs, condition } => {
-            let stored = *condition == Condition::Always
-                || pairs.iter().all(|(key, _)| condition.holds(write_batch.get_from(0, key).is_some()));
-            if stored && !pairs.is_empty() {
-                call(write_batch, "mset", pairs.iter().flat_map(|(key, value)| [key, value]))?;
-            }
-            Outcome::Stored { stored, previous: None }
-        }
-        Write::Take { key } => {
-            let previous = value(call(write_batch, "getdel", [key])?);
-            Outcome::Stored { stored: previous.is_some(), previous }
-        }
-        Write::OpenSession => Outcome::Done { revision },
-        Write::Choose(choice) => Outcome::Stored {
-            stored: true,
-            previous: Some(encode_replies(&[redis::choose(write_batch, choice)])),
-        },
-    })
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_runtime::sim::Sim;
 use fiber_runtime::{spawn, time};
-use kv_protocol::command::{APPLICATION_VERSION, Call, Command, Error, Program, ReadMode, Reply, Write};
+use kv_protocol::command::{APPLICATION_VERSION, Call, Error, Program, ReadMode, Reply};
 use raft_core::core::NodeId;
 
 use super::options::Forwarding;
@@ -127,7 +127,7 @@ fn history(seed: u64) -> Vec<Record> {
             1 => *network.cut_off.lock().unwrap() = None,
             2 => replica.transfer_leadership(NodeId(below(3) as u64)),
             _ => drop(replica.propose(
-                vec![Command::from(Write::Delete { keys: Vec::new() }).encode()],
+                vec![kv_store::machine::KvMachine::new().store().make_entry(1, 1, |_| ()).0],
                 time::now() + millis(1, 50),
             )),
         }

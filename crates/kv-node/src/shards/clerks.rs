@@ -24,12 +24,13 @@ use kv_protocol::command::{
 use kv_protocol::slots::{FIRST_SHARD, Redirect, Routes, ShardId, Slots};
 use kv_protocol::wire::proto::{self, ExecuteRequest, KvShardsClient};
 use kv_store::redis::Route;
+use kv_store::requests;
 
 use super::{Backoff, Port, Shards};
 use crate::forward::batch::Routed;
 use crate::forward::dispatcher::Dispatcher;
 use crate::forward::forwarder::Forwarder;
-use crate::group::{Answer, Group, RequestOptions, requests};
+use crate::group::{Answer, Group, RequestOptions};
 
 pub struct ClerkRouter {
     config: Arc<Config>,

@@ -7,6 +7,7 @@
 //! ```
 
 // The steps of `KvMachine`.
+mod alone;
 mod change_sets;
 mod entries;
 mod expiry;

@@ -22,7 +22,7 @@ use kv_node::peers::full_status::ArchiveStatus;
 use kv_node::storage::volume::Volume;
 use kv_protocol::command::Reply;
 use kv_protocol::slots::Slots;
-use kv_store::keyspace::{Bounds, Dump, Pending, WriteBatch};
+use kv_store::keyspace::Dump;
 use kv_store::machine::KvMachine;
 use kv_store::redis;
 use kv_values::tunable;
@@ -182,22 +182,9 @@ impl Model {
     /// Executes commands as one entry with the time `date_ms`, and returns the array of their
     /// replies in RESP2.
     pub fn execute(&mut self, date_ms: u64, commands: &[Vec<Bytes>]) -> Vec<u8> {
-        let (pin, summary) = self.0.store().view().pin_with_summary();
-        let index = summary.applied_index + 1;
-        let mut pending = Pending::default();
-        let mut entry = Vec::new();
-        let write_batch = WriteBatch::for_reads(&pin, &summary, date_ms, Bounds::WIDEST);
-        let mut write_batch = write_batch.for_writes(&mut pending, &mut entry, summary.time);
-        write_batch.begin(index);
-        write_batch.log_time();
-        let replies =
-            commands.iter().map(|words| redis::execute(&mut write_batch, &redis::borrow(words))).collect();
-        write_batch.seal();
-        drop(write_batch);
-        if !entry.is_empty() {
-            self.0.apply_command(index, entry.into());
-            self.0.publish(index);
-        }
+        let replies = self.0.execute(date_ms, |write_batch| {
+            commands.iter().map(|words| redis::execute(write_batch, &redis::borrow(words))).collect()
+        });
         let mut output = Output::new();
         output.reply(&Reply::Array(replies), Version::Two);
         let mut bytes = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kv_protocol::command::{Command as Change, Write};
+use kv_protocol::command::Write;
 use kv_store::machine::KvMachine;
 use raft_core::snapshot::{SnapshotStore, SnapshotStoreConfig};
 use raft_core::wal::RealDisk;
@@ -16,8 +16,9 @@ fn falsify(node: &Path) {
     for id in store.list().unwrap() {
         let reader = store.reader(id).unwrap();
         let mut machine = KvMachine::new();
-        let put = Change::from(Write::Put { key: "foreign".into(), value: "v".into() });
-        machine.apply_command(id.index, put.encode());
+        let put = Write::Put { key: "foreign".into(), value: "v".into() };
+        let (entry, _) = machine.store().make_entry(id.index, 1, |batch| batch.execute_write(put));
+        machine.apply_command(id.index, entry);
         let mut writer = store.create_with(reader.meta(), reader.members()).unwrap();
         machine.frozen().write(&mut writer).unwrap();
         writer.finish().unwrap();

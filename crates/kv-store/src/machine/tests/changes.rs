@@ -126,9 +126,10 @@ fn old_changes_go_and_the_oldest_revision_is_named() {
     let restored = Driver::restored(&driver.snapshot());
     assert_eq!(restored.changes(1000, &prefix(""), 1), Err(Compacted { oldest: 1001 }));
     // Entries that are applied together, as after a restart, are bounded as well.
+    let mut leader = Driver::restored(&driver.snapshot());
     for number in 1..=1000 {
         let write = Write::Put { key: bytes("k"), value: bytes(&format!("{number:0500}")) };
-        driver.machine.apply_command(1000 + number, kv_protocol::command::Command::from(write).encode());
+        driver.machine.apply_command(1000 + number, leader.logged(write));
     }
     driver.machine.publish(2000);
     driver.index = 2000;

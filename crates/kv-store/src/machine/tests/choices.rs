@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use fiber_runtime::sim::SplitMix64;
-use kv_protocol::command::program::{bounded, decode_replies};
+use kv_protocol::command::program::decode_replies;
 use kv_protocol::command::{Call, Choice, Command, Compare, Outcome, Relation, Reply, Session, Test, Write};
+use kv_protocol::table::needs;
 use moon_testkit::effort::few_or_all;
 
 use super::programs::{START, call};
@@ -28,14 +29,15 @@ fn reply(outcome: Outcome) -> Reply {
 impl Driver {
     /// Executes a transaction and gives whether its conditions hold, and the replies.
     fn choose(&mut self, choice: Choice) -> Result<(bool, Vec<Reply>), String> {
-        let entry = bounded(START, 1 << 20, &Command::from(Write::Choose(choice)));
-        match reply(self.apply(entry)) {
+        // A transaction that only reads names the revision that it has seen.
+        let expected = self.index + u64::from(needs(choice.calls()).writes);
+        match reply(self.write(Write::Choose(choice))) {
             Reply::Array(parts) => {
                 let [Reply::Integer(holds), Reply::Integer(revision), Reply::Array(replies)] = &parts[..]
                 else {
                     panic!("{parts:?}")
                 };
-                assert_eq!(*revision as u64, self.index);
+                assert_eq!(*revision as u64, expected);
                 Ok((*holds == 1, replies.clone()))
             }
             Reply::Error(error) => Err(error.into_owned()),
@@ -94,12 +96,12 @@ fn an_operation_that_fails_undoes_those_before_it() {
         let error = driver.choose(choice(vec![], lines, &[])).unwrap_err();
         assert!(error.contains(name) && error.contains("nothing was changed"), "{error}");
     }
-    // In one entry with others, too, only its own changes are undone.
+    // An old entry has several programs, and only the changes of the transaction are undone.
     let programs = [
         kv_protocol::command::Program::Single(call(0, "SET other 2")),
         kv_protocol::command::Program::Choice(choice(vec![], &["SET other 3", "INCR text"], &[])),
     ];
-    driver.run(START, &programs);
+    driver.old_run(START, &programs);
     assert_eq!(driver.get("other"), Some(bytes("2")));
     assert_eq!((driver.get("text"), driver.get("kept")), (Some(bytes("b")), Some(bytes("1"))));
     assert_eq!(driver.machine.summary().keys, before.keys + 1);
@@ -123,13 +125,13 @@ fn a_transaction_that_is_sent_again_gives_the_first_replies_also_after_a_snapsho
     driver.once(7, 0, Write::OpenSession);
     let add = choice(vec![], &["INCR n", "SET k v PX 100", "REVISION k", "GET k"], &[]);
     let command = Command { session: Some(Session { client_id: 7, sequence: 1 }), write: Write::Choose(add) };
-    let first = driver.apply(bounded(START, 1 << 20, &command));
+    let first = driver.command(&command);
     let revision = Reply::Integer(driver.index as i64);
     let replies = vec![Reply::Integer(1), Reply::OK, revision.clone(), Reply::Bulk(bytes("v"))];
     assert_eq!(reply(first.clone()), Reply::Array(vec![Reply::Integer(1), revision, Reply::Array(replies)]));
     let mut restored = Driver::restored(&driver.snapshot());
     for driver in [&mut driver, &mut restored] {
-        assert_eq!(driver.apply(bounded(START + 500, 1 << 20, &command)), first);
+        assert_eq!(driver.execute(START + 500, |batch| batch.execute_write(command.clone())), first);
         assert_eq!((driver.get("n"), driver.get("k")), (Some(bytes("1")), None));
     }
     assert_eq!(driver.machine.summary().state_hash, restored.machine.summary().state_hash);

@@ -1,8 +1,9 @@
 //! What each command does and gives.
 
-use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use kv_protocol::command::write::MAX_VALUE_BYTES;
 use kv_protocol::command::{CommandError, Condition, Outcome, Read, ReadOutcome, Write};
 
+use super::programs::START;
 use super::{Driver, bytes};
 
 #[test]
@@ -108,18 +109,6 @@ fn an_append_beyond_the_longest_value_changes_nothing() {
 }
 
 #[test]
-fn a_command_that_cannot_be_decoded_fails_the_same_way_everywhere() {
-    let mut driver = Driver::new();
-    let outcome = driver.machine.apply_command(1, bytes("\u{1}garbage"));
-    assert_eq!(outcome, Outcome::Failed(CommandError::Malformed));
-    let key = bytes::Bytes::from(vec![b'k'; MAX_KEY_BYTES + 1]);
-    let long = Write::Take { key };
-    let outcome = driver.machine.apply_command(2, kv_protocol::command::Command::from(long).encode());
-    assert_eq!(outcome, Outcome::Failed(CommandError::Malformed));
-    assert_eq!(driver.machine.summary().state_hash, 0);
-}
-
-#[test]
 fn reads_answer_from_the_published_state() {
     let mut driver = Driver::new();
     for key in ["a", "ab", "abc", "b", "c"] {
@@ -149,7 +138,8 @@ fn reads_answer_from_the_published_state() {
 
     // Not published: not seen.
     let put = Write::Put { key: bytes("d"), value: bytes("1") };
-    driver.machine.apply_command(6, kv_protocol::command::Command::from(put).encode());
+    let (entry, _) = driver.next_entry(START, |batch| batch.execute_write(put));
+    driver.machine.apply_command(6, entry);
     assert_eq!(driver.get("d"), None);
     driver.machine.publish(6);
     assert_eq!(driver.get("d"), Some(bytes("1")));

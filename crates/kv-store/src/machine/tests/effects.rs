@@ -84,7 +84,7 @@ fn replies_and_effects_are_those_of_the_commands_however_many_entries_are_pendin
                 !["SCAN", "RANDOMKEY", "WATCH", "DBSIZE"].iter().any(|name| call.words[0] == name.as_bytes())
             });
             let program = [Program::Transaction { watched: Vec::new(), calls }];
-            let expected = reference.run(time, &program);
+            let expected = reference.old_run(time, &program);
             let (entry, replies) = leader.entry_after(&mut pending, step + 1, time, &program);
             assert_eq!(replies, expected, "seed {seed}, step {step}: {program:?}");
             older.apply(legacy::effects_entry(6, time, &entry).unwrap());

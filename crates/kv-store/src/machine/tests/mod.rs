@@ -35,6 +35,8 @@ mod model;
 
 mod old_commands;
 
+mod old_entries;
+
 mod pins;
 
 mod programs;
@@ -62,8 +64,11 @@ use bytes::Bytes;
 use kv_protocol::command::{Command, Outcome, Session, Write};
 
 use super::KvMachine;
+use crate::keyspace::WriteBatch;
+use programs::START;
 
-/// Applies commands at consecutive indices and publishes each.
+/// Executes commands as a leader does, applies their entries at consecutive indices, and publishes
+/// each. Only the methods in `old_entries.rs` make entries of releases before 0.3.0.
 struct Driver {
     machine: KvMachine,
     index: u64,
@@ -74,11 +79,26 @@ impl Driver {
         Driver { machine: KvMachine::new(), index: 0 }
     }
 
+    /// Makes the next entry without applying it.
+    fn next_entry<T>(&self, time: u64, body: impl FnOnce(&mut WriteBatch<'_>) -> T) -> (Bytes, T) {
+        self.machine.store().make_entry(self.index + 1, time, body)
+    }
+
+    fn execute<T>(&mut self, time: u64, body: impl FnOnce(&mut WriteBatch<'_>) -> T) -> T {
+        let (entry, result) = self.next_entry(time, body);
+        self.apply(entry);
+        result
+    }
+
+    /// Executes a write, and returns its entry for other replicas.
+    fn logged(&mut self, write: Write) -> Bytes {
+        let (entry, _) = self.next_entry(START, |batch| batch.execute_write(write));
+        self.apply(entry.clone());
+        entry
+    }
+
     fn command(&mut self, command: &Command) -> Outcome {
-        self.index += 1;
-        let outcome = self.machine.apply_command(self.index, command.encode());
-        self.machine.publish(self.index);
-        outcome
+        self.execute(START, |batch| batch.execute_write(command.clone()))
     }
 
     fn write(&mut self, write: Write) -> Outcome {

@@ -67,7 +67,7 @@ impl Model {
     }
 }
 
-fn random_write(random: &mut SplitMix64) -> Write {
+pub(super) fn random_write(random: &mut SplitMix64) -> Write {
     let key = |random: &mut SplitMix64| bytes(&format!("key{}", random.below(40)));
     // A page holds a value in one of three ways, which change at about these lengths.
     let value = |random: &mut SplitMix64| match random.below(8) {
@@ -132,10 +132,9 @@ fn equal_logs_give_equal_hashes() {
     let mut batched = super::KvMachine::new();
     let mut restored = Driver::new();
     for step in 1..=2_000 {
-        let write = random_write(&mut random);
-        one.write(write.clone());
-        restored.write(write.clone());
-        batched.apply_command(step, kv_protocol::command::Command::from(write).encode());
+        let entry = one.logged(random_write(&mut random));
+        restored.apply(entry.clone());
+        batched.apply_command(step, entry);
         if step % 37 == 0 {
             batched.publish(step);
         }

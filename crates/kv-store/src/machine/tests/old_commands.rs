@@ -20,7 +20,7 @@ const NO_FLOAT: &str = "ERR value is not a valid float";
 /// Returns a store in which `k` holds five bytes.
 fn store() -> Driver {
     let mut driver = Driver::new();
-    driver.call(START, "SET k 12345");
+    driver.old_call(START, "SET k 12345");
     driver
 }
 
@@ -45,7 +45,7 @@ fn work(driver: &Driver, lines: &[&str]) -> usize {
 #[track_caller]
 fn assert_errors(driver: &mut Driver, error: &str, lines: &[&str]) {
     for line in lines {
-        assert_eq!(driver.call(START, line), Reply::Error(error.to_owned().into()), "{line}");
+        assert_eq!(driver.old_call(START, line), Reply::Error(error.to_owned().into()), "{line}");
     }
 }
 
@@ -77,7 +77,7 @@ fn set_with_a_past_deadline_changes_a_missing_key() {
 #[test]
 fn getex_with_the_same_deadline_changes_nothing() {
     let mut driver = store();
-    driver.call(START, "PEXPIRE k 50");
+    driver.old_call(START, "PEXPIRE k 50");
     let changes = |line| after(&driver, &[line], |batch| batch.change_count());
     assert_eq!(["GETEX k PX 50", "GETEX k", "GETEX k PX 51", "GETEX k PERSIST"].map(changes), [0, 0, 1, 1]);
 }
@@ -87,7 +87,7 @@ fn errors_name_no_setting_of_a_node() {
     let error = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
     assert_errors(&mut store(), error, &["SETRANGE k 1048576 x"]);
     for line in ["SETBIT k 9000000 1", &format!("SET {} v", "k".repeat(MAX_KEY_BYTES + 1))] {
-        let reply = store().call(START, line);
+        let reply = store().old_call(START, line);
         assert!(matches!(&reply, Reply::Error(error) if !error.contains("max_")), "{reply:?}");
     }
 }
@@ -95,7 +95,7 @@ fn errors_name_no_setting_of_a_node() {
 #[test]
 fn a_reply_that_is_too_large_has_an_error_without_figures() {
     let mut driver = store();
-    driver.call(START, "SETRANGE k 1048575 x");
+    driver.old_call(START, "SETRANGE k 1048575 x");
     let error = "ERR the reply is too large: ask for less at a time";
     assert_errors(&mut driver, error, &[&format!("MGET{}", " k".repeat(129))]);
 }
@@ -104,16 +104,17 @@ fn a_reply_that_is_too_large_has_an_error_without_figures() {
 fn incrbyfloat_takes_only_short_decimal_numbers() {
     let mut driver = store();
     let one = |length: usize| format!("1.{}", "0".repeat(length - 2));
-    driver.call(START, &format!("SET long {}", one(256)));
+    driver.old_call(START, &format!("SET long {}", one(256)));
     let lines = ["INCRBYFLOAT k 0x10", "INCRBYFLOAT long 1", &format!("INCRBYFLOAT k {}", one(256))];
     assert_errors(&mut driver, NO_FLOAT, &lines);
-    assert_eq!(driver.call(START, &format!("INCRBYFLOAT k {}", one(255))), Reply::Bulk(bytes("12346")));
+    assert_eq!(driver.old_call(START, &format!("INCRBYFLOAT k {}", one(255))), Reply::Bulk(bytes("12346")));
 }
 
 #[test]
 fn a_range_of_bits_is_checked_only_for_a_string() {
     let mut driver = store();
-    let replies = ["BITCOUNT no 1", "BITPOS no 1 x", "BITPOS no 0 x"].map(|line| driver.call(START, line));
+    let replies =
+        ["BITCOUNT no 1", "BITPOS no 1 x", "BITPOS no 0 x"].map(|line| driver.old_call(START, line));
     assert_eq!(replies, [0, -1, 0].map(Reply::Integer));
     let entry = driver.entry(START, &[single("LPUSH list x")]);
     driver.apply(entry);
@@ -163,7 +164,7 @@ fn only_copy_counts_the_value_that_gets_another_key() {
 #[test]
 fn patterns_count_no_steps() {
     let mut driver = Driver::new();
-    driver.call(START, &format!("SET {} v", "a".repeat(1000)));
+    driver.old_call(START, &format!("SET {} v", "a".repeat(1000)));
     for command in ["KEYS", "SCAN 0 MATCH"] {
         assert_eq!(work(&driver, &[&format!("{command} *{}b*", "[a]".repeat(200))]), 1024, "{command}");
     }
@@ -172,8 +173,8 @@ fn patterns_count_no_steps() {
 #[test]
 fn the_time_chooses_a_random_key() {
     let mut driver = Driver::new();
-    driver.call(START, "MSET a 1 b 1 c 1 d 1 e 1 f 1");
-    let key = |step| match driver.call(START + step, "RANDOMKEY") {
+    driver.old_call(START, "MSET a 1 b 1 c 1 d 1 e 1 f 1");
+    let key = |step| match driver.old_call(START + step, "RANDOMKEY") {
         Reply::Bulk(key) => char::from(key[0]),
         other => panic!("{other:?}"),
     };
@@ -182,7 +183,7 @@ fn the_time_chooses_a_random_key() {
 
 #[test]
 fn memory_usage_adds_a_fixed_overhead() {
-    assert_eq!(store().call(START, "MEMORY USAGE k SAMPLES 0"), Reply::Integer(1 + 5 + 32));
+    assert_eq!(store().old_call(START, "MEMORY USAGE k SAMPLES 0"), Reply::Integer(1 + 5 + 32));
     assert_errors(&mut store(), SYNTAX, &["MEMORY USAGE k SAMPLES -1"]);
 }
 
@@ -190,7 +191,7 @@ fn memory_usage_adds_a_fixed_overhead() {
 fn once_reads_no_reply_of_a_later_type() {
     let mut driver = Driver::new();
     let reply = encode_replies_with(&[Reply::Double(bytes("1.5"))], Types::All);
-    driver.write(Write::Put { key: bytes("o"), value: [&b"\xffonce\x01"[..], &reply].concat().into() });
+    driver.old_write(Write::Put { key: bytes("o"), value: [&b"\xffonce\x01"[..], &reply].concat().into() });
     assert_errors(&mut driver, "ERR the key holds something else than a reply of ONCE", &["ONCE o 1 INCR k"]);
 }
 
@@ -210,7 +211,7 @@ fn the_oldest_transactions_reply_to_each_command_after_a_limit() {
         ("COPY k n REPLACE", 2051, "the transaction takes too long"),
     ] {
         let mut driver = store();
-        driver.call(START, "SETRANGE k 1048575 x");
+        driver.old_call(START, "SETRANGE k 1048575 x");
         let transaction = Program::Transaction { watched: Vec::new(), calls: vec![call(0, line); count] };
         let replies = driver.run_with(Rules::Original, START, &[transaction]);
         let [Reply::Array(replies)] = &replies[..] else { panic!("{line}") };

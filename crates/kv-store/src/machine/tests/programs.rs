@@ -8,13 +8,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_runtime::Runtime;
 use fiber_runtime::sim::SplitMix64;
-use kv_protocol::command::program::{DATABASES, Reply, Rules, decode_replies, entry, entry_with, stamped};
+use kv_protocol::command::program::{DATABASES, Reply};
 use kv_protocol::command::write::MAX_KEY_BYTES;
-use kv_protocol::command::{Call, Command, Outcome, Program, Read, Watched, Write};
+use kv_protocol::command::{Call, Outcome, Program, Read, Watched, Write};
 use moon_testkit::effort::few_or_all;
 
 use super::{Driver, bytes};
+use crate::keyspace::{Bounds, Pending, WriteBatch};
 use crate::machine::KvMachine;
+use crate::redis;
 
 /// A moment to begin at, in milliseconds since 1970.
 pub(super) const START: u64 = 1_700_000_000_000;
@@ -27,11 +29,6 @@ pub(super) fn single(line: &str) -> Program {
     Program::Single(call(0, line))
 }
 
-fn replies(outcome: Outcome) -> Vec<Reply> {
-    let Outcome::Stored { previous: Some(replies), .. } = outcome else { panic!("{outcome:?}") };
-    decode_replies(replies).unwrap()
-}
-
 impl Driver {
     pub(super) fn apply(&mut self, entry: Bytes) -> Outcome {
         self.index += 1;
@@ -42,11 +39,7 @@ impl Driver {
 
     /// Executes programs in one entry.
     pub(super) fn run(&mut self, time: u64, programs: &[Program]) -> Vec<Reply> {
-        self.run_with(Rules::Corrected, time, programs)
-    }
-
-    pub(super) fn run_with(&mut self, rules: Rules, time: u64, programs: &[Program]) -> Vec<Reply> {
-        replies(self.apply(entry_with(rules, time, 1 << 20, usize::MAX, programs)))
+        self.execute(time, |batch| programs.iter().map(|program| redis::run(batch, program)).collect())
     }
 
     /// Executes one command.
@@ -56,7 +49,7 @@ impl Driver {
 
     /// An entry that only logs the time.
     pub(super) fn log_time(&mut self, time: u64) {
-        self.apply(stamped(time, &Write::Delete { keys: Vec::new() }.into()));
+        self.execute(time, |_| ());
     }
 }
 
@@ -84,14 +77,13 @@ fn lcs_finds_what_two_strings_have_in_common() {
     let found = |first, second| Reply::Array(vec![numbers(first), numbers(second)]);
     let word = |text| Reply::Bulk(bytes(text));
     let matches = Reply::Array(vec![found([4, 7], [5, 8]), found([2, 3], [0, 1])]);
-    let expected = Reply::Array(vec![word("matches"), matches, word("len"), Reply::Integer(6)]);
+    let expected = Reply::Map(vec![(word("matches"), matches), (word("len"), Reply::Integer(6))]);
     assert_eq!(driver.call(START, "LCS a b IDX"), expected);
     driver.call(START, "SETRANGE a 5000 x");
     driver.call(START, "SETRANGE b 5000 x");
     assert!(matches!(driver.call(START, "LCS a b"), Reply::Error(_)), "the table would be too large");
 }
 
-/// Every node applies them, so one that panics stops the cluster.
 #[test]
 fn numbers_at_the_ends_of_their_range_are_refused_or_cut() {
     let mut driver = Driver::new();
@@ -247,38 +239,6 @@ fn an_emptied_database_is_empty_at_once_and_its_memory_is_freed_in_steps() {
 }
 
 #[test]
-fn a_key_that_was_set_and_removed_again_has_changed() {
-    let mut driver = Driver::new();
-    let watch = |driver: &mut Driver| {
-        let Reply::Array(mut revisions) = driver.call(START, "WATCH k") else { panic!("no revisions") };
-        let Some(Reply::Integer(revision)) = revisions.pop() else { panic!("no revision") };
-        let watched = Watched { database: 0, key: bytes("k"), revision: revision as u64 };
-        [Program::Transaction { watched: vec![watched], calls: vec![call(0, "GET k")] }]
-    };
-    let transaction = watch(&mut driver);
-    driver.call(START, "SET other 1");
-    assert_eq!(driver.run(START, &transaction), [Reply::Array(vec![Reply::Null])]);
-    for removal in ["DEL k", "FLUSHDB", "PEXPIRE k 0"] {
-        let transaction = watch(&mut driver);
-        driver.call(START, "SET k 1");
-        driver.call(START, removal);
-        assert_eq!(driver.run(START, &transaction), [Reply::NullArray], "{removal}");
-        let mut restored = Driver::restored(&driver.snapshot());
-        assert_eq!(restored.run(START, &transaction), [Reply::NullArray], "{removal}");
-    }
-    let transaction = watch(&mut driver);
-    let both = [single("SET k 1"), single("DEL k"), transaction[0].clone()];
-    assert_eq!(driver.run(START, &both)[2], Reply::NullArray);
-    // As the leader answers it: without an entry.
-    let view = driver.machine.store().view();
-    let read = super::effects::read(&view, &single("WATCH k"), START);
-    assert_eq!(read, Some(driver.call(START, "WATCH k")));
-    let untimed = Driver::new();
-    let read = super::effects::read(&untimed.machine.store().view(), &single("WATCH k"), START);
-    assert_eq!(read, None, "removals are noted from the first time on");
-}
-
-#[test]
 fn a_key_that_no_entry_can_name_is_not_watched() {
     let mut driver = Driver::new();
     let reply = driver.call(START, &format!("WATCH {}", "k".repeat(MAX_KEY_BYTES + 1)));
@@ -298,12 +258,24 @@ fn values_that_are_longer_than_new_ones_may_be_can_still_be_moved_and_end() {
         ("MOVE l 1", Reply::Integer(1)),
         ("GETEX k EX 10", Reply::Bulk(bytes("0123456789"))),
     ];
+    let mut with_short_values = |line| {
+        let (pin, summary) = driver.machine.store().view().pin_with_summary();
+        let mut pending = Pending::default();
+        let mut entry = Vec::new();
+        let batch = WriteBatch::for_reads(&pin, &summary, START, Bounds { value_bytes: 5, ..Bounds::WIDEST });
+        let mut batch = batch.for_writes(&mut pending, &mut entry, summary.time);
+        batch.begin(driver.index + 1);
+        let reply = redis::run(&mut batch, &single(line));
+        if let Some(entry) = batch.entry() {
+            driver.apply(Bytes::copy_from_slice(entry));
+        }
+        reply
+    };
     for (line, expected) in lines {
-        let replies = replies(driver.apply(entry(START, 5, usize::MAX, &[single(line)])));
-        assert_eq!(replies, [expected], "{line}");
+        assert_eq!(with_short_values(line), expected, "{line}");
     }
-    let replies = replies(driver.apply(entry(START, 5, usize::MAX, &[single("APPEND k 0")])));
-    assert!(matches!(&replies[0], Reply::Error(_)), "{replies:?}");
+    let reply = with_short_values("APPEND k 0");
+    assert!(matches!(reply, Reply::Error(_)), "{reply:?}");
 }
 
 #[test]
@@ -311,8 +283,8 @@ fn a_key_that_readers_still_see_ends_for_them() {
     let mut driver = Driver::new();
     driver.call(START, "SET k 1 PX 100");
     let view = driver.machine.store().view();
-    let nothing = Command::from(Write::Delete { keys: Vec::new() });
-    driver.machine.apply_command(driver.index + 1, stamped(START + 100, &nothing));
+    let (entry, ()) = driver.next_entry(START + 100, |_| ());
+    driver.machine.apply_command(driver.index + 1, entry);
     assert_eq!(view.get(&bytes("k")), Some(bytes("1")), "the removal is not published");
     assert!(view.has_expiring(&Read::Get { key: bytes("k") }, START + 100));
     driver.machine.publish(driver.index + 1);
@@ -342,20 +314,6 @@ fn a_transaction_that_reads_sees_the_number_of_keys_at_its_revision() {
     });
 }
 
-/// One entry must not keep the node from its heartbeats.
-#[test]
-fn work_on_long_values_is_divided_among_entries() {
-    let mut driver = Driver::new();
-    driver.call(START, "SETBIT k 4000000 1");
-    let run = |driver: &mut Driver, line: &str| {
-        let programs = vec![single(line); 100];
-        replies(driver.apply(entry(START, 1 << 20, 1 << 20, &programs))).len()
-    };
-    assert_eq!(run(&mut driver, "BITCOUNT k"), 3);
-    assert_eq!(run(&mut driver, "SETRANGE k 4 x"), 100, "the value is copied once");
-    assert_eq!(driver.call(START, "GETRANGE k 3 5"), Reply::Bulk(bytes("\0x\0")));
-}
-
 #[test]
 fn other_fibers_have_their_turn_while_removed_keys_are_passed_over() {
     // SAFETY: no fiber waits while it uses a thread-local.
@@ -368,40 +326,18 @@ fn other_fibers_have_their_turn_while_removed_keys_are_passed_over() {
         let _pin = driver.machine.store().view().pin();
         driver.call(START, "FLUSHDB");
         let turns = Arc::new(AtomicUsize::new(0));
-        for line in ["KEYS *", "SCAN 0"] {
+        // A page of `SCAN` passes over few keys, except in an old entry.
+        for (line, is_old) in [("KEYS *", false), ("KEYS *", true), ("SCAN 0", true)] {
             let other = turns.clone();
             let before = turns.load(Ordering::Relaxed);
             let fiber = fiber_runtime::spawn(move || other.fetch_add(1, Ordering::Relaxed));
-            driver.call(START, line);
+            let call = if is_old { Driver::old_call } else { Driver::call };
+            call(&mut driver, START, line);
             assert_eq!(turns.load(Ordering::Relaxed), before + 1, "{line}");
             fiber.join().unwrap();
         }
     });
     runtime.stop(Duration::from_secs(5));
-}
-
-/// Nodes of earlier releases execute the same entry.
-#[test]
-fn keys_in_an_entry_looks_at_as_many_keys_as_in_earlier_releases() {
-    let mut driver = Driver::new();
-    for part in 0..2 {
-        let pairs: String = (0..5000).map(|number| format!(" key{part}:{number} v")).collect();
-        driver.call(START, &format!("MSET{pairs}"));
-    }
-    assert!(matches!(driver.call(START, "KEYS *"), Reply::Array(keys) if keys.len() == 10_000));
-    driver.put("one more", "v");
-    assert!(matches!(driver.call(START, "KEYS *:1"), Reply::Error(_)));
-    assert!(matches!(driver.call(START, "KEYS key1:*"), Reply::Array(keys) if keys.len() == 5000));
-}
-
-/// The first release reads it.
-#[test]
-fn a_state_without_a_time_is_written_in_the_first_version() {
-    let mut driver = Driver::new();
-    driver.put("a", "1");
-    assert!(driver.snapshot().starts_with(b"MOONKV\x01"));
-    driver.call(START, "GET a");
-    assert!(driver.snapshot().starts_with(b"MOONKV\x02"));
 }
 
 const LINES: &[&str] = &[
@@ -444,10 +380,9 @@ pub(super) fn random_call(random: &mut SplitMix64) -> Call {
 }
 
 /// However a state was reached: entry by entry, in batches, under a reader that keeps old versions,
-/// or through a snapshot. The replies must be the same, too: their size decides how many programs
-/// of an entry are executed.
+/// or through a snapshot.
 #[test]
-fn equal_logs_of_programs_give_equal_states_and_replies() {
+fn equal_logs_of_programs_give_equal_states() {
     for seed in 1..=few_or_all(1, 5) {
         let mut random = SplitMix64::new(seed);
         let mut one = Driver::new();
@@ -466,14 +401,10 @@ fn equal_logs_of_programs_give_equal_states_and_replies() {
                     _ => Program::Single(random_call(&mut random)),
                 })
                 .collect();
-            let entry = if random.below(10) == 0 {
-                Command::from(Write::Increment { key: bytes("key1"), delta: 1 }).encode()
-            } else {
-                entry(time, 250, 400, &programs)
-            };
-            let outcome = one.apply(entry.clone());
-            assert_eq!(restored.apply(entry.clone()), outcome, "seed {seed}, step {step}: {programs:?}");
-            assert_eq!(batched.apply_command(step, entry), outcome, "seed {seed}, step {step}: {programs:?}");
+            let entry = one.entry(time, &programs);
+            one.apply(entry.clone());
+            restored.apply(entry.clone());
+            batched.apply_command(step, entry);
             if step % 37 == 0 {
                 batched.publish(step);
             }

@@ -2,13 +2,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kv_protocol::command::program::entry;
-use kv_protocol::command::{Command, Condition, Write};
+use kv_protocol::command::{Condition, Write};
 use moon_testkit::effort::few_or_all;
 use raft_core::core::EntryId;
 use raft_core::replica::StateMachine;
 
-use super::programs::{START, single};
+use super::programs::START;
 use super::{Driver, bytes};
 
 #[test]
@@ -33,7 +32,7 @@ fn created_and_deleted_keys_leave_nothing_behind() {
     driver.put("last", "1");
     driver.write(Write::Take { key: bytes("last") });
     assert!(driver.machine.summary().versions <= 4, "{} versions", driver.machine.summary().versions);
-    assert_eq!(driver.machine.summary().state_hash, 0);
+    assert_eq!(driver.machine.databases[0].hash, 0);
 }
 
 #[test]
@@ -110,10 +109,11 @@ fn scans_and_reads_beside_the_writer_are_consistent() {
 
 #[test]
 fn a_batch_that_flushes_and_sets_a_large_value_keeps_few_of_its_versions() {
+    let mut leader = Driver::new();
     let mut driver = Driver::new();
     for index in 1..=40 {
         let command = if index % 2 == 0 { "FLUSHDB" } else { "SETRANGE large 2097152 !" };
-        let entry = entry(START, 4 << 20, usize::MAX, &[single(command)]);
+        let entry = leader.effects(START, command);
         driver.machine.try_apply(EntryId { term: 1, index }, entry).unwrap();
         assert!(driver.machine.summary().versions <= 9, "{:?}", driver.machine.summary());
     }
@@ -123,9 +123,10 @@ fn a_batch_that_flushes_and_sets_a_large_value_keeps_few_of_its_versions() {
 fn a_batch_of_appends_to_a_large_value_keeps_few_of_its_versions() {
     let mut driver = Driver::new();
     driver.put("large", &"v".repeat(2 << 20));
-    let append = Command::from(Write::Append { key: bytes("large"), value: bytes("!") }).encode();
+    let mut leader = Driver::restored(&driver.snapshot());
     for index in 2..22 {
-        driver.machine.try_apply(EntryId { term: 1, index }, append.clone()).unwrap();
+        let append = leader.logged(Write::Append { key: bytes("large"), value: bytes("!") });
+        driver.machine.try_apply(EntryId { term: 1, index }, append).unwrap();
         assert!(driver.machine.summary().versions <= 9, "{:?}", driver.machine.summary());
     }
     driver.machine.applied(21);

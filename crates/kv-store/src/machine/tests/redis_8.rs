@@ -280,7 +280,7 @@ fn old_entries_keep_their_limit_for_floats_and_their_order_of_checks() {
         ("BITCOUNT none 0", "0", "ERR syntax error"),
         ("BITPOS none 1 0 1 x", "-1", "ERR syntax error"),
     ] {
-        assert_eq!(shown(&Driver::new().run(START, &[single(line)])[0]), old, "{line}");
+        assert_eq!(shown(&Driver::new().old_run(START, &[single(line)])[0]), old, "{line}");
         expect(&mut Driver::new(), START, &[&format!("{line} => {new}")]);
     }
 }

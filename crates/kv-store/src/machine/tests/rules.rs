@@ -16,7 +16,7 @@ fn transaction(lines: impl IntoIterator<Item = impl AsRef<str>>) -> Program {
 /// Runs a transaction between two commands, and returns the replies and the store.
 fn run_cut(rules: Rules, repeated: &str, count: usize) -> (Vec<Reply>, Driver) {
     let mut driver = Driver::new();
-    driver.call(START, "SETRANGE large 1048575 x");
+    driver.old_call(START, "SETRANGE large 1048575 x");
     let lines = ["INCR first", "DEL other"].into_iter().chain(std::iter::repeat_n(repeated, count));
     let programs = [single("SET other 1"), transaction(lines.chain(["INCR last"])), single("SET later 1")];
     (driver.run_with(rules, START, &programs), driver)
@@ -64,10 +64,12 @@ fn pages_have_each_stored_and_each_added_key_once() {
         let mut pages = 0;
         loop {
             let mut driver = Driver::new();
-            driver.call(START, &set(0..40));
+            driver.old_call(START, &set(0..40));
             let last = format!("SCAN {cursor} COUNT 7");
             let lines = [&set(20..60), "SCAN 0 COUNT 999", &middle, &set(45..150), &last];
-            let Reply::Array(replies) = driver.run(START, &[transaction(lines)]).remove(0) else { panic!() };
+            let Reply::Array(replies) = driver.old_run(START, &[transaction(lines)]).remove(0) else {
+                panic!()
+            };
             let Some(Reply::Array(page)) = replies.last() else { panic!("{replies:?}") };
             let [Reply::Bulk(next), Reply::Array(page)] = &page[..] else { panic!("{page:?}") };
             found.extend(page.iter().cloned());
@@ -92,17 +94,17 @@ fn watch_sees_a_key_that_came_and_went_unless_the_entries_are_old() {
     for lines in changes {
         for (is_old, expected) in [(false, Reply::NullArray), (true, Reply::Array(Vec::new()))] {
             let mut driver = Driver::new();
-            let Reply::Array(revisions) = driver.call(START, "WATCH w") else { panic!() };
+            let Reply::Array(revisions) = driver.old_call(START, "WATCH w") else { panic!() };
             let [Reply::Integer(revision)] = revisions[..] else { panic!("{revisions:?}") };
             if is_old {
-                driver.run(START, &[transaction(lines)]);
+                driver.old_run(START, &[transaction(lines)]);
             } else {
                 let entry = driver.entry(START, &[transaction(lines)]);
                 driver.apply(entry);
             }
             let watched = vec![Watched { database: 0, key: bytes("w"), revision: revision as u64 }];
             let exec = Program::Transaction { watched, calls: Vec::new() };
-            assert_eq!(driver.run(START + 5, &[exec]), [expected], "{lines:?}, old: {is_old}");
+            assert_eq!(driver.old_run(START + 5, &[exec]), [expected], "{lines:?}, old: {is_old}");
         }
     }
 }

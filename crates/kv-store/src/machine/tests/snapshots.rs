@@ -74,8 +74,9 @@ fn a_missing_block_does_not_add_up() {
     let mut driver = Driver::new();
     driver.put("a", "1");
     let file = driver.snapshot();
-    let data = first_keys(&file);
-    let cut = [&file[..data.start], &file[data.end..]].concat();
+    // The table of removals comes first.
+    let start = first_keys(&file).end;
+    let cut = [&file[..start], &file[block_end(&file, start)..]].concat();
     let error = KvMachine::new().restore_from(&mut &cut[..]).unwrap_err();
     assert!(matches!(error, SnapshotError::Mismatch { .. }), "{error}");
 }
@@ -180,10 +181,10 @@ fn a_snapshot_has_every_key_once_wherever_its_blocks_end() {
 }
 
 #[test]
-fn a_repeated_block_is_refused() {
+fn a_repeated_block_of_an_old_snapshot_is_refused() {
     kv_values::tunable::use_small_limits();
     let mut driver = Driver::new();
-    driver.put("a", "1");
+    driver.old_put("a", "1");
     let file = driver.snapshot();
     let data = first_keys(&file);
     let twice = [&file[..data.end], &file[data.start..]].concat();
@@ -211,7 +212,9 @@ fn of_all_types() -> Driver {
 #[test]
 fn any_number_of_threads_restores_the_same_state() {
     kv_values::tunable::use_small_limits();
-    for file in [filled().snapshot(), of_all_types().snapshot()] {
+    let mut old = Driver::new();
+    (0..300).for_each(|number| old.old_put(&format!("key{number:03}"), &"v".repeat(number)));
+    for file in [old.snapshot(), filled().snapshot(), of_all_types().snapshot()] {
         for threads in [0, 1, 5] {
             let mut restored = Driver::new();
             restored.machine.restore_on(threads, &mut &file[..]).unwrap();

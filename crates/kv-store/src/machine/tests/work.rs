@@ -214,7 +214,7 @@ fn by_default_a_payload_may_be_about_as_large_as_dump_returns_it_and_never_large
 #[test]
 fn the_error_for_a_long_value_names_the_setting_but_not_in_an_old_entry() {
     let error = |end| Reply::Error(format!("ERR value exceeds the maximum allowed size{end}").into());
-    assert_eq!(Driver::new().call(START, "SETBIT k 4000000000 1"), error(""));
+    assert_eq!(Driver::new().old_call(START, "SETBIT k 4000000000 1"), error(""));
     assert_eq!(commit(&mut Driver::new(), "SETBIT k 4000000000 1"), error(" (max_value_bytes)"));
 }
 

@@ -31,10 +31,10 @@ fn days(ms: i64) -> i64 {
     (ms + DAY / 2).div_euclid(DAY)
 }
 
-/// Leaves a log that is a day ahead, as 0.2.0 does after a wrong date.
+/// Leaves a log that is a day ahead, as a leader with a wrong date does.
 fn shift_log(node: &Node) {
-    let nothing = Write::Delete { keys: Vec::new() }.into();
-    let entry = kv_protocol::command::program::stamped((real_ms() + DAY) as u64, &nothing);
+    let index = node.group.replica().last_entry().index + 1;
+    let (entry, ()) = node.group.store.make_entry(index, (real_ms() + DAY) as u64, |_| ());
     node.group.replica().propose(vec![entry], time::now() + TIMEOUT).unwrap();
 }
 
