@@ -12,12 +12,13 @@ const EDGES: &str = "0 1 -1 2 -2 7 64 65 255 256 65535 65536 262143 262144 21474
     180 -180 85.05112878 (0 (inf [ ( [a - + * $ > = ~ # #1 0-0 0-* 1-1 \
     18446744073709551615-18446744073709551615 i64 u63 \"\" \"\\x00\" [^ \\ {} *->* ~~";
 
-/// Returns `input` with a few changes of words and lines. The first byte stays.
+/// Returns `input` with a few changes of words and lines.  Seldom its first byte changes, too.
 pub fn mutate(input: &[u8], seed: u32) -> Vec<u8> {
     let Some((&cut, text)) = input.split_first() else { return Vec::new() };
     let mut random = SplitMix64::new(seed.into());
     let mut below = |count: usize| random.below(count as u64) as usize;
     let mut lines: Vec<Vec<&[u8]>> = text.split(|byte| *byte == b'\n').map(words).collect();
+    let cut = if below(8) == 0 { below(256) as u8 } else { cut };
     let own = lines.concat();
     let edges = words(EDGES.as_bytes());
     let rows = kv_store::redis::rows();

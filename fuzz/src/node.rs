@@ -36,7 +36,13 @@ const KEPT_BYTES: u64 = 1 << 20;
 ///
 /// The leader has stored the changes of its executor, and a follower makes them from the log. So
 /// the log is then applied again, and must give the same state.
-pub(crate) fn with_new_node<T: Send + 'static>(clients: impl FnOnce() -> T + Send + 'static) -> T {
+///
+/// Unless `tiny_limits` is 0, it chooses internal limits that are tiny, so that few elements reach
+/// the code for large values.
+pub(crate) fn with_new_node<T: Send + 'static>(
+    tiny_limits: u8,
+    clients: impl FnOnce() -> T + Send + 'static,
+) -> T {
     let (config, _) = Config::parse("fuzz.conf".as_ref(), CONF, [], []).expect("it is a conf file");
     let stack_bytes = config.settings.stack_bytes;
     let on_host = move || {
@@ -66,6 +72,7 @@ pub(crate) fn with_new_node<T: Send + 'static>(clients: impl FnOnce() -> T + Sen
         result
     };
     let simulate = move || {
+        sim::shrink_limits(tiny_limits.into());
         let simulation = Sim::new(1).hooks(false).stack_size(stack_bytes);
         simulation.run(|| Host::new("node").spawn(on_host).join().expect("the host does not panic"))
     };

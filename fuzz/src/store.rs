@@ -34,8 +34,9 @@ pub fn archive(data: &[u8]) {
     kv_archive::fuzz::read_archive(&listing, parts.next().unwrap_or_default());
 }
 
-/// The first byte says how the rest is cut, and the requests must not depend on that. Two clients
-/// take turns to send them. The node then still answers a third one.
+/// The first byte says how the rest is cut, and the requests must not depend on that. From 128
+/// on, that byte also chooses tiny limits for the node. Two clients take turns to send the requests.
+/// The node then still answers a third one.
 pub fn redis(data: &[u8]) {
     redis_statistics(data);
 }
@@ -51,7 +52,7 @@ pub fn redis_statistics(data: &[u8]) -> String {
     );
 
     let bytes = bytes.to_vec();
-    let reply = with_new_node(move || {
+    let reply = with_new_node(cut.saturating_sub(127), move || {
         let mut clients = [Client::connect(REDIS_PORT), Client::connect(REDIS_PORT)];
         let lines: Vec<&[u8]> = bytes.split_inclusive(|byte| *byte == b'\n').collect();
         for (turn, lines) in lines.split(|line| line.trim_ascii() == NEXT_CLIENT).enumerate() {
@@ -91,7 +92,7 @@ fn requests(bytes: &[u8], cut: usize) -> (Vec<Vec<Vec<u8>>>, bool) {
 /// The bytes of an HTTP client. The server then still answers another one.
 pub fn web(data: &[u8]) {
     let bytes = data.to_vec();
-    let reply = with_new_node(move || {
+    let reply = with_new_node(0, move || {
         exchange(HTTP_PORT, &bytes);
         exchange(HTTP_PORT, b"GET /livez HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n")
     });
