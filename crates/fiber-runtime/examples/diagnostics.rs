@@ -56,7 +56,7 @@ fn run(duration: Duration, clients: u64) -> std::io::Result<()> {
     let serve = handle.clone();
     handle
         .spawn_with(FiberBuilder::new().name("acceptor"), move || {
-            // Ends with the error that a cancelled fiber's calls give.
+            // The loop ends with the error that the calls of a cancelled fiber return.
             while let Ok((stream, _)) = listener.accept() {
                 serve.spawn_with(FiberBuilder::new().name("echo"), move || echo(stream)).detach();
             }
@@ -112,7 +112,7 @@ fn ask(address: std::net::SocketAddr, shared: &Mutex<u64>, end: Instant) -> std:
         *total += 1;
         if turns.is_multiple_of(100) {
             info!(turns, total = *total, "still there");
-            // With the lock held: the dump shows which fibers wait for it.
+            // The sleep happens with the lock held, so the dump shows which fibers wait for it.
             time::sleep(Duration::from_millis(100));
         }
         drop(total);

@@ -137,8 +137,8 @@ fn converse(
     trips: &AtomicU64,
 ) -> io::Result<()> {
     let message: Vec<u8> = (0..bytes).map(|at| at as u8).collect();
-    // Room to spare: a receive that does not fill its buffer shows that there is no more, and saves
-    // asking again.
+    // The buffer has a spare byte. A receive that does not fill its buffer shows that the socket is
+    // empty, which saves a system call.
     let mut back = vec![0; bytes + 1];
     while !stop.load(Ordering::Relaxed) {
         stream.write_all(&message)?;

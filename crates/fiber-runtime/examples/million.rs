@@ -28,7 +28,7 @@ Usage: million [OPTIONS] [COUNT]
 Memory is checked before the start: a fiber that waits needs about 5 KiB, most of it the one page of its stack that it
 has touched. Before Linux 6.13, more than about 30,000 fibers need a higher vm.max_map_count, which is checked, too.";
 
-/// What a parked fiber needs at most, of memory, with its channel and its handles; measured, and
+/// The most memory that a parked fiber needs, with its channel and its handles. It is measured and
 /// rounded up.
 const BYTES_A_FIBER: u64 = 6 * 1024;
 /// Bytes of stack that one byte of page table covers.
@@ -41,7 +41,7 @@ struct Arguments {
 }
 
 impl Arguments {
-    /// `None` asks for help.
+    /// Parses the command line. Returns `None` if the user asks for help.
     fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Self>, String> {
         let mut arguments = Arguments { count: 1_000_000, workers: None, stack: 16 << 10 };
         while let Some(word) = words.next() {
@@ -75,7 +75,8 @@ fn field(file: &str, name: &str) -> Option<u64> {
     line.split_whitespace().nth(1)?.parse().ok()
 }
 
-/// The least of what the machine and the control group of this process have to give, in bytes.
+/// Returns the available memory in bytes: that of the machine or of this process's cgroup,
+/// whichever is less.
 fn available() -> Option<u64> {
     let machine = field("/proc/meminfo", "MemAvailable:")? * 1024;
     let read = |file: &str| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok();
@@ -148,7 +149,8 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         for _ in 0..count {
             let (sender, receiver) = oneshot::channel();
             let arrived = Arc::clone(&arrived);
-            // Small stacks for these only: this fiber prints and reads files, which takes more.
+            // Only the parked fibers get small stacks. This fiber prints and reads files, which
+            // needs more.
             fibers.push(FiberBuilder::new().stack_size(stack).spawn(move || {
                 arrived.fetch_add(1, Ordering::Relaxed);
                 receiver.recv().unwrap_or(0)
@@ -162,7 +164,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         while started < count {
             time::sleep(Duration::from_millis(1));
             let earlier = std::mem::replace(&mut started, arrived.load(Ordering::Relaxed));
-            // Without its value a fiber ends only when it got no stack.
+            // A fiber ends before it has got its value only if it has got no stack.
             if started == earlier
                 && let Some(index) = fibers.iter().position(JoinHandle::is_finished)
                 && let Err(error) = fibers.swap_remove(index).join()

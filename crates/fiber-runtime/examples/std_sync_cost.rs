@@ -52,7 +52,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Nanoseconds a turn.
+/// Returns the median of the nanoseconds for one turn.
 fn median(turns: u64, run: impl Fn() -> Duration) -> f64 {
     let mut runs: Vec<_> = (0..5).map(|_| run().as_nanos() as f64 / turns as f64).collect();
     runs.sort_by(f64::total_cmp);
@@ -69,7 +69,7 @@ fn uncontended(turns: u64) -> Duration {
     began.elapsed()
 }
 
-/// Every other turn of `turns`, beginning with `mine`.
+/// Takes every other one of `turns` turns, beginning with turn `mine`.
 fn play_by_std(mine: u64, turns: u64, shared: &(Mutex<u64>, Condvar)) {
     let mut turn = shared.0.lock().unwrap_or_else(PoisonError::into_inner);
     while *turn < turns {
@@ -133,8 +133,8 @@ fn wake_without_waiters(turns: u64, op: libc::c_int) -> Duration {
     let nothing = std::ptr::null::<u32>();
     let began = Instant::now();
     for _ in 0..turns {
-        // SAFETY: a wake touches no memory; the fourth and fifth arguments are not looked at, the
-        // sixth says: any.
+        // SAFETY: a wake touches no memory. The kernel ignores the fourth and fifth arguments, and
+        // the sixth selects all waiters.
         unsafe { libc::syscall(libc::SYS_futex, &raw const word, op, 1, nothing, nothing, !0_u32) };
     }
     began.elapsed()

@@ -2,9 +2,9 @@
 //! of libc and of the runtime, round trips through a socket that another fiber of the worker
 //! answers, waits for a `Condvar`.
 //!
-//! Ends with what was done, or, when no fiber has got on for a while, with a list of those that
-//! wait. With `--hooks 0` the locks block the workers, as they do without the feature `hook`; then
-//! it does not take long until that happens.
+//! The program ends with a summary of its work. If no fiber makes progress for a while, it lists
+//! the waiting fibers instead. With `--hooks 0`, the locks block the workers, as they do without
+//! the feature `hook`, and such a deadlock comes soon.
 
 mod common;
 
@@ -36,7 +36,7 @@ struct Guarded {
 struct Place {
     lock: Mutex<Guarded>,
     changed: Condvar,
-    /// Taken before the lock: shared mostly.
+    /// A fiber takes this gate before the lock, usually for reading.
     gate: RwLock<()>,
 }
 
@@ -146,7 +146,7 @@ fn run([fibers, workers, threads, locks, seconds]: [u64; 5], hooks: bool) -> Res
 }
 
 impl World {
-    /// Turns at the locks until the end; how many.
+    /// Takes turns at the locks until the end of the run, and returns their number.
     fn work(&self, seed: u64, done: &AtomicU64) -> u64 {
         let mut random = SplitMix64::new(seed);
         let mut turns = 0;
@@ -163,7 +163,7 @@ impl World {
 }
 
 impl Place {
-    /// One turn in the lock; how long it was waited for.
+    /// Takes one turn in the lock, and returns how long it has waited for the lock.
     fn turn(&self, choice: u64, stop: &AtomicBool) -> Duration {
         let began = Instant::now();
         let gate = self.gate.read().unwrap_or_else(PoisonError::into_inner);
@@ -199,7 +199,7 @@ impl Place {
                 guarded = waited.0;
             }
             10 if (choice / 16).is_multiple_of(16) => {
-                // Alone at the gate, and so without the lock.
+                // The gate is held exclusively, so the lock is not needed.
                 guarded.left += 1;
                 drop((guarded, gate));
                 let _alone = self.gate.write().unwrap_or_else(PoisonError::into_inner);
@@ -212,9 +212,9 @@ impl Place {
         waited
     }
 
-    /// No fiber waits for a ticket for ever.
+    /// Hands out tickets regularly, so that no fiber waits for one for ever.
     fn hand_out_tickets(&self) {
-        // Held for some time by others: then there is another round soon.
+        // If another fiber holds the lock, the tickets are handed out in the next round.
         if let Ok(mut guarded) = self.lock.try_lock() {
             guarded.tickets = guarded.tickets.max(1);
         }

@@ -45,7 +45,8 @@ fn main() -> ExitCode {
     };
     let tasks = manager.handle();
     let counts = (Arc::clone(&slept), Arc::clone(&together));
-    // From a task of the only worker: none of the two begins before both are scheduled.
+    // Both tasks are scheduled from a task of the only worker, so neither begins before the other
+    // is scheduled.
     manager.schedule(move || {
         for (line, length) in [("task 1 sleep for 6s", 6), ("task2 sleep for 2s", 2)] {
             let asleep = Arc::clone(&asleep);

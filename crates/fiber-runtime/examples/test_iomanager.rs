@@ -107,7 +107,7 @@ impl Client {
         Ok(())
     }
 
-    /// The event is for once; as long as there is more to come, it is added again.
+    /// An event fires only once, so it is added again as long as more data may come.
     fn read(self, socket: Arc<Socket>) {
         println!("read callback");
         let mut buffer = [0; 1024];

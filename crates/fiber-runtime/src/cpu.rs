@@ -1,6 +1,7 @@
-//! Instructions that not every CPU of the target has, for crates without `unsafe`.
+//! Lets crates without `unsafe` use instructions that only some CPUs of the target have.
 
-/// Runs `body`, compiled for AVX2 if the CPU has that. Only code that is inlined into it gains.
+/// Runs `body`, compiled for AVX2 if the CPU has it. Only the code that is inlined into `body`
+/// becomes faster.
 ///
 /// ```
 /// let numbers = [3_u64; 100];

@@ -12,11 +12,11 @@
 //! fiber that forked, nor use the runtime of its parent, because the threads of that do not exist
 //! here.
 //!
-//! `vfork` and `clone` with shared memory call no handler. Their children may only start another
-//! program. Closing a range of descriptors, as they do before, is distinguished from the parent's
-//! own calls by the number of the process
-//! ([`sys::is_child_in_our_memory`](crate::sys::is_child_in_our_memory)); what they close one by
-//! one counts as closed by the parent.
+//! `vfork` and `clone` with shared memory call no handler, and their children may only start
+//! another program. Before that, a child often closes a range of descriptors. The runtime tells
+//! such a call from the parent's own by the process ID
+//! ([`sys::is_child_in_our_memory`](crate::sys::is_child_in_our_memory)). Descriptors that the
+//! child closes one by one count as closed by the parent.
 
 use std::sync::Once;
 
@@ -35,14 +35,15 @@ unsafe extern "C" {
     ) -> c_int;
 }
 
-/// Lets every child of this process forget. Done once, with the first runtime.
+/// Registers the handler that resets the runtime in every forked child. The first runtime does this
+/// once.
 pub(crate) fn install() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         #[cfg(feature = "hook")]
         sys::claim_memory();
-        // SAFETY: the handler does nothing but stores to memory of the child's own. A failure is
-        // want of memory, after which children keep what they know.
+        // SAFETY: the handler only stores to the child's own memory. The call fails only for lack
+        // of memory, and children then keep the parent's state.
         unsafe { pthread_atfork(None, None, Some(forget)) };
     });
 }

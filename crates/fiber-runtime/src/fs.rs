@@ -190,7 +190,8 @@ impl File {
     /// Fills the buffer from `offset`.
     ///
     /// # Errors
-    /// `ErrorKind::UnexpectedEof` if the file ends before; those of `pread(2)`.
+    /// Fails with `ErrorKind::UnexpectedEof` if the file ends first, and with the errors of
+    /// `pread(2)`.
     pub fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         offload(|| self.inner.read_exact_at(buffer, offset))
     }
@@ -214,7 +215,7 @@ impl File {
     /// Waits until contents and metadata are on the disk.
     ///
     /// # Errors
-    /// The disk failed; what it holds is not known then.
+    /// Returns the disk's error. After that, it is unknown what the disk holds.
     pub fn sync_all(&self) -> io::Result<()> {
         offload(|| self.inner.sync_all())
     }
@@ -222,7 +223,7 @@ impl File {
     /// Waits until the contents are on the disk.
     ///
     /// # Errors
-    /// As [`File::sync_all`].
+    /// Fails as [`File::sync_all`] does.
     pub fn sync_data(&self) -> io::Result<()> {
         offload(|| self.inner.sync_data())
     }
@@ -254,7 +255,7 @@ impl File {
     /// Another handle on the same open file, which shares its position.
     ///
     /// # Errors
-    /// The process has too many descriptors open.
+    /// Fails if the process has too many descriptors open.
     pub fn try_clone(&self) -> io::Result<Self> {
         self.inner.try_clone().map(Self::from_std)
     }
@@ -325,7 +326,7 @@ impl Write for File {
 }
 
 impl Seek for &File {
-    // No disk is asked, so it runs here.
+    // A seek does not touch the disk, so it runs on the calling thread.
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         (&self.inner).seek(position)
     }

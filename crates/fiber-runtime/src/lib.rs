@@ -46,7 +46,7 @@
 //! - [`soundness`]: when all this is safe, and which test shows it.
 //!
 //! # Features
-//! All but `sim-std` are on by default.
+//! All features but `sim-std` are on by default.
 //!
 //! | feature | what it adds |
 //! |---|---|

@@ -34,7 +34,7 @@ impl Counter {
         self.0.store(value, Ordering::Release);
     }
 
-    /// Reads.
+    /// Returns the value. Any thread may call this.
     #[inline]
     pub(crate) fn get(&self) -> u64 {
         self.0.load(Ordering::Acquire)
@@ -64,8 +64,8 @@ impl RunCounts {
 /// How long fibers run before they give their worker back: a sample, by powers of two.
 ///
 /// One run in many is timed (about one in a thousand of short ones, one in sixteen of those that
-/// take longer than a tenth of a millisecond), so the shares of the buckets mean something and
-/// their sum does not.
+/// take longer than a tenth of a millisecond), so the shares of the buckets are meaningful, but
+/// their sum is not the number of runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RunTimes {
     buckets: [u64; BUCKETS],
@@ -88,13 +88,13 @@ impl RunTimes {
         self.buckets.iter().sum()
     }
 
-    /// A time below which this share (0 to 1) of the runs was, at most twice too long. Zero without
-    /// any.
+    /// Returns an upper bound of the time that this share (0 to 1) of the runs took. The bound is
+    /// at most twice the true time. Returns zero if no run was timed.
     pub fn quantile(&self, share: f64) -> Duration {
         Buckets::quantile(self.buckets.into_iter(), share).map_or(Duration::ZERO, RunTimes::bound)
     }
 
-    /// The end of bucket `at`; that of the last is for ever.
+    /// Returns the end of bucket `at`. The last bucket has no end.
     fn bound(at: usize) -> Duration {
         if at == BUCKETS - 1 { Duration::MAX } else { Duration::from_nanos(RUN_TIMES.end(at)) }
     }
@@ -124,19 +124,19 @@ pub(crate) struct Counters {
     pub(crate) posts: Counter,
     pub(crate) parked: Counter,
     pub(crate) wakes: Counter,
-    /// Written by wakers.
+    /// The number of times that another thread had to wake the worker. The wakers write it.
     pub(crate) signals: Counter,
     pub(crate) armed: Counter,
     pub(crate) pending_timers: Counter,
     pub(crate) stacks: Counter,
-    /// Written by the monitor.
+    /// The number of hogs. The monitor writes it.
     pub(crate) hogs: Counter,
     pub(crate) blocking_waits: Counter,
     pub(crate) runs: RunCounts,
 }
 
 impl Counters {
-    /// For the next worker that uses them.
+    /// Sets the counters to zero, for the next worker that uses them.
     pub(crate) fn reset(&self) {
         let Counters {
             spawned,
@@ -176,7 +176,7 @@ impl Counters {
 pub struct WorkerMetrics {
     /// Fibers that have started here and not ended.
     pub alive: u64,
-    /// Fibers waiting for the processor, as of the worker's last look around.
+    /// The fibers that are ready to run, as of the worker's last look at its timers and events.
     pub ready: u64,
     /// Fibers spawned by this worker's fibers.
     pub spawned: u64,
@@ -190,7 +190,7 @@ pub struct WorkerMetrics {
     pub stolen: u64,
     /// Times the kernel was asked for events.
     pub polls: u64,
-    /// Events it reported.
+    /// The events that the kernel has reported.
     pub events: u64,
     /// Times the worker slept.
     pub sleeps: u64,
@@ -198,18 +198,18 @@ pub struct WorkerMetrics {
     pub timers: u64,
     /// Timers that were armed: each later fires, is cancelled, or is one of the pending.
     pub timers_armed: u64,
-    /// Timers that are armed, as of one of the worker's last looks around.
+    /// The timers that are armed, as of one of the worker's last looks at its timers and events.
     pub timers_pending: u64,
     /// Fibers handed over by other threads.
     pub posts: u64,
-    /// Fibers that wait for something, as of the worker's last look around.
+    /// The fibers that wait for something, as of the worker's last look at its timers and events.
     pub parked: u64,
     /// Times a fiber that waited was woken, other than by its timer.
     pub wakes: u64,
     /// Times another thread had to wake the worker itself, by a system call.
     pub signals: u64,
-    /// Stacks that the worker keeps for its next fibers, as of one of its last looks around. In use
-    /// are as many as fibers are alive.
+    /// The stacks that the worker keeps for its next fibers, as of one of its last looks at its
+    /// timers and events. The number of stacks in use is that of the living fibers.
     pub stacks_cached: u64,
     /// Fibers that held the worker longer than the limit.
     pub hogs: u64,
@@ -290,7 +290,7 @@ impl WorkerMetrics {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Metrics {
-    /// One reading a worker, by index.
+    /// The reading of each worker, by its index.
     pub workers: Vec<WorkerMetrics>,
     /// Fibers spawned from threads that are not workers.
     pub spawned_outside: u64,
@@ -306,7 +306,7 @@ pub struct Metrics {
     pub blocking_full: u64,
     /// How long calls have waited in that queue, all together.
     pub blocking_wait: Duration,
-    /// How long the call that waited longest did.
+    /// The longest time that a call has waited in that queue.
     pub blocking_wait_max: Duration,
 }
 

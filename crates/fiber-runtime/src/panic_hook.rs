@@ -45,8 +45,8 @@ fn is_end_of_runtime(info: &PanicHookInfo<'_>) -> bool {
     message.is_some_and(mentions_cancellation) && is_ending()
 }
 
-/// Whether a message has the error of a cancelled call in it, as `unwrap`, `expect` or a `format!`
-/// of the program's write it.
+/// Whether a panic message contains the error of a cancelled call, in the form that `unwrap`,
+/// `expect` or the program's own `format!` gives it.
 fn mentions_cancellation(message: &str) -> bool {
     let errors = [format!("code: {}", libc::ECANCELED), format!("os error {}", libc::ECANCELED)];
     errors.iter().any(|error| message.contains(error)) || message.contains(&Cancelled.to_string())

@@ -52,7 +52,7 @@ pub struct Sender {
 /// A pipe without a name.
 ///
 /// # Errors
-/// The process has too many descriptors open.
+/// Fails if the process has too many descriptors open.
 pub fn pipe() -> io::Result<(Sender, Receiver)> {
     let (receiver, sender) = sys::pipe()?;
     #[cfg(feature = "hook")]
@@ -64,7 +64,7 @@ pub fn pipe() -> io::Result<(Sender, Receiver)> {
 /// process's umask).
 ///
 /// # Errors
-/// The path exists, or cannot be created.
+/// Fails if the path exists, or cannot be created.
 pub fn make_fifo(path: impl AsRef<Path>, mode: u32) -> io::Result<()> {
     let path = CString::new(path.as_ref().as_os_str().as_bytes())
         .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "a path with a zero byte"))?;
@@ -75,7 +75,8 @@ impl Receiver {
     /// Opens the named pipe at `path` for reading. Does not wait for a writer; the first read does.
     ///
     /// # Errors
-    /// `ErrorKind::InvalidInput` if it is not a pipe, and what opening a file says.
+    /// Fails with `ErrorKind::InvalidInput` if the file is not a pipe, and with the errors of
+    /// opening a file.
     pub fn open(path: impl AsRef<Path>) -> io::Result<Self> {
         Ok(Self::new(open(path.as_ref(), OpenOptions::new().read(true))?, true))
     }
@@ -87,16 +88,17 @@ impl Sender {
     /// Opens the named pipe at `path` for writing, as soon as it has a reader.
     ///
     /// # Errors
-    /// `ErrorKind::InvalidInput` if it is not a pipe, and what opening a file says.
+    /// Fails with `ErrorKind::InvalidInput` if the file is not a pipe, and with the errors of
+    /// opening a file.
     pub fn open(path: impl AsRef<Path>) -> io::Result<Self> {
         Self::open_until(path, None)
     }
 
-    /// As [`Sender::open`], until `deadline`; `None` is for ever. The kernel does not say when a
-    /// reader comes, so this looks, at first every millisecond and later every 50.
+    /// Works as [`Sender::open`], until `deadline`, where `None` is for ever. The kernel does not
+    /// report when a reader comes, so this polls, at first every millisecond and later every 50 ms.
     ///
     /// # Errors
-    /// As [`Sender::open`], and `ErrorKind::TimedOut` at the deadline.
+    /// Fails as [`Sender::open`] does, and with `ErrorKind::TimedOut` at the deadline.
     pub fn open_until(path: impl AsRef<Path>, deadline: Option<Instant>) -> io::Result<Self> {
         const LONGEST: Duration = Duration::from_millis(50);
 
@@ -128,7 +130,7 @@ macro_rules! impl_end {
             #[doc = concat!("Takes over the ", $side, " end of a pipe and makes it non-blocking.")]
             ///
             /// # Errors
-            /// The kernel's, which a living pipe does not have.
+            /// Returns the error of the system call, which is not expected for an open pipe.
             pub fn from_fd(fd: impl Into<OwnedFd>) -> io::Result<Self> {
                 let end = Self::new(fd.into(), false);
                 end.endpoint.set_nonblocking(true)?;
@@ -142,7 +144,7 @@ macro_rules! impl_end {
             /// Returns another handle on the same end, with the same limits.
             ///
             /// # Errors
-            /// None; the signature is that of `std`.
+            /// Never fails. It returns a `Result` only to match `std`.
             pub fn try_clone(&self) -> io::Result<Self> {
                 Ok(Self { endpoint: Arc::clone(&self.endpoint) })
             }
@@ -151,7 +153,7 @@ macro_rules! impl_end {
             /// nothing of fibers.
             ///
             /// # Errors
-            /// The process has too many descriptors open.
+            /// Fails if the process has too many descriptors open.
             pub fn into_blocking_fd(self) -> io::Result<OwnedFd> {
                 self.endpoint.blocking_fd()
             }
@@ -188,7 +190,7 @@ impl End {
         Arc::new(Self { endpoint: Endpoint::new(fd), awaits_writer: AtomicBool::new(awaits_writer) })
     }
 
-    /// `flags` are a socket's, and none here.
+    /// Reads from the pipe. `flags` exists only to match the sockets' method, and must be zero.
     pub(crate) fn recv(&self, buffer: &mut [u8], flags: c_int) -> io::Result<usize> {
         debug_assert_eq!(flags, 0);
         let (start, length) = (buffer.as_mut_ptr().cast(), buffer.len());

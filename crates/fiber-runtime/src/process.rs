@@ -55,7 +55,7 @@ pub struct Command {
 }
 
 impl Command {
-    /// Program `program`, looked up in `PATH` if it has no slash.
+    /// Returns a command that runs `program`, which is looked up in `PATH` if it has no slash.
     pub fn new(program: impl AsRef<OsStr>) -> Self {
         Self::from(std::process::Command::new(program))
     }
@@ -134,18 +134,20 @@ impl Command {
     /// Starts the process.
     ///
     /// # Errors
-    /// The program is not found or cannot be started; the process has too many descriptors open.
+    /// Fails if the program is not found or cannot be started, or if the process has too many
+    /// descriptors open.
     pub fn spawn(&mut self) -> io::Result<Child> {
         collect_orphans();
         let (command, kill_on_drop) = (&mut self.inner, self.kill_on_drop);
-        // The child is made into ours there: a fiber that is cancelled meanwhile drops it as one.
+        // The `Child` is created on the pool's thread. If the fiber is cancelled meanwhile, the
+        // process is then dropped like any other `Child`.
         offload(move || Child::new(command.spawn()?, kill_on_drop))
     }
 
     /// Starts the process and waits for its end.
     ///
     /// # Errors
-    /// As [`Command::spawn`].
+    /// Fails as [`Command::spawn`] does.
     pub fn status(&mut self) -> io::Result<ExitStatus> {
         self.spawn()?.wait()
     }
@@ -153,7 +155,7 @@ impl Command {
     /// Starts the process, collects what it writes, and waits for its end.
     ///
     /// # Errors
-    /// As [`Command::spawn`], and reading from the child failed.
+    /// Fails as [`Command::spawn`] does, or if reading from the child failed.
     pub fn output(&mut self) -> io::Result<Output> {
         if !self.stdin_set {
             self.inner.stdin(Stdio::null());
@@ -186,8 +188,8 @@ pub struct Child {
     /// Taken out when the status is collected, or by the drop.
     inner: Option<std::process::Child>,
     pid: u32,
-    /// Readable when the process has ended. Without one (descriptors were short) the process is
-    /// looked at from time to time.
+    /// A descriptor that becomes readable when the process has ended. It is `None` if descriptors
+    /// were short, and the process is then polled.
     pidfd: Option<AsyncFd<OwnedFd>>,
     status: Option<ExitStatus>,
     kill_on_drop: bool,
@@ -197,7 +199,7 @@ impl Child {
     fn new(mut inner: std::process::Child, kill_on_drop: bool) -> io::Result<Self> {
         let pid = inner.id();
         let streams = (inner.stdin.take(), inner.stdout.take(), inner.stderr.take());
-        // The child has not been collected, so the number is its own.
+        // The child has not been reaped, so its process ID cannot have been reused.
         let pidfd = sys::pidfd(pid).and_then(AsyncFd::new).ok();
         let mut child = Self {
             stdin: None,
@@ -215,8 +217,8 @@ impl Child {
         Ok(child)
     }
 
-    /// The process's number; none once its end has been collected, for the kernel may use the
-    /// number again.
+    /// Returns the process ID, or `None` once the exit status has been collected, because the
+    /// kernel may then reuse the ID.
     pub fn id(&self) -> Option<u32> {
         self.inner.is_some().then_some(self.pid)
     }
@@ -225,18 +227,18 @@ impl Child {
     /// wait for ever.
     ///
     /// # Errors
-    /// Other code has collected its status.
+    /// Fails if other code has collected its status.
     pub fn wait(&mut self) -> io::Result<ExitStatus> {
         self.wait_until(None)
     }
 
-    /// As [`Child::wait`], until `deadline`; `None` is for ever.
+    /// Works as [`Child::wait`], until `deadline`; `None` is for ever.
     ///
     /// # Errors
-    /// As [`Child::wait`], and `ErrorKind::TimedOut` at the deadline. The child can be waited for
-    /// again.
+    /// Fails as [`Child::wait`] does, and with `ErrorKind::TimedOut` at the deadline. The child can
+    /// be waited for again.
     pub fn wait_until(&mut self, deadline: Option<Instant>) -> io::Result<ExitStatus> {
-        /// How often a child without a pidfd is looked at.
+        /// How often a child without a pidfd is polled.
         const LOOK: Duration = Duration::from_millis(20);
 
         drop(self.stdin.take());
@@ -259,7 +261,7 @@ impl Child {
     /// The process's status, if it has ended.
     ///
     /// # Errors
-    /// As [`Child::wait`].
+    /// Fails as [`Child::wait`] does.
     pub fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
         if let Some(inner) = &mut self.inner {
             self.status = inner.try_wait()?;
@@ -275,7 +277,7 @@ impl Child {
     /// pipes.
     ///
     /// # Errors
-    /// As [`Child::wait`], and reading failed.
+    /// Fails as [`Child::wait`] does, or if reading failed.
     pub fn wait_with_output(mut self) -> io::Result<Output> {
         drop(self.stdin.take());
         let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
@@ -300,11 +302,11 @@ impl Child {
         Ok(Output { status: self.wait()?, stdout, stderr })
     }
 
-    /// Kills the process (`SIGKILL`). Its end is still to be waited for. Nothing if it has been
-    /// collected.
+    /// Kills the process (`SIGKILL`). The caller must still wait for its end. Does nothing if its
+    /// exit status has been collected.
     ///
     /// # Errors
-    /// The process runs as another user.
+    /// Fails if the process runs as another user.
     pub fn kill(&mut self) -> io::Result<()> {
         if self.inner.is_none() {
             return Ok(());
@@ -315,7 +317,8 @@ impl Child {
     /// Sends the process a signal.
     ///
     /// # Errors
-    /// `ErrorKind::InvalidInput` if its end has been collected; the process runs as another user.
+    /// Fails with `ErrorKind::InvalidInput` if the exit status has been collected. Also fails if
+    /// the process runs as another user.
     pub fn signal(&mut self, signal: Signal) -> io::Result<()> {
         if self.inner.is_none() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the process has ended"));
@@ -336,7 +339,7 @@ impl Drop for Child {
     fn drop(&mut self) {
         let Some(inner) = self.inner.take() else { return };
         if self.kill_on_drop {
-            // SAFETY: a child that has not been collected. It may have ended, which is as well.
+            // SAFETY: a child that has not been collected. It may have ended, which is harmless.
             let _ = unsafe { sys::signals::kill(self.pid, libc::SIGKILL) };
         }
         ORPHANS.lock(|orphans| orphans.push(inner));
@@ -347,7 +350,7 @@ impl Drop for Child {
 /// Children that were dropped before their end was collected.
 static ORPHANS: Spin<Vec<std::process::Child>> = Spin::new(Vec::new());
 
-/// Collects those that have ended.
+/// Collects the exit status of the dropped children that have ended.
 fn collect_orphans() {
     let mut orphans = ORPHANS.lock(std::mem::take);
     orphans.retain_mut(|orphan| matches!(orphan.try_wait(), Ok(None)));

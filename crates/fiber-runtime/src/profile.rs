@@ -1,7 +1,6 @@
-//! Settings of a program's build under which fibers work otherwise than in its tests.
+//! Detects build settings under which a program's fibers work differently than in its tests.
 
-use std::io::{self, Write};
-use std::sync::Once;
+use std::io;
 
 use crate::engine::config::Config;
 use crate::engine::fiber::thread_locals::{ThreadLocalsError, private_thread_locals};
@@ -23,7 +22,7 @@ enum Risk {
 
 fn risks(config: &Config) -> impl Iterator<Item = Risk> {
     let aborts = (cfg!(panic = "abort") && !config.allow_panic_abort).then_some(Risk::PanicAbort);
-    // Without hooks those waits block the worker in any case.
+    // Without hooks, the waits that need symbols block the worker in any case.
     let needs_symbols = cfg!(feature = "hook") && config.hooks && !config.allow_stripped;
     let stripped = needs_symbols.then(private_thread_locals).and_then(Result::err).map(Risk::NoSymbols);
     aborts.into_iter().chain(stripped)
@@ -40,7 +39,11 @@ pub(crate) fn check(config: &Config) -> io::Result<()> {
 }
 
 /// Writes the risks that `config` does not accept to standard error, each once for the process.
+#[cfg(feature = "sim")]
 pub(crate) fn warn(config: &Config) {
+    use std::io::Write;
+    use std::sync::Once;
+
     static WARNED: [Once; 2] = [const { Once::new() }; 2];
 
     for risk in risks(config) {

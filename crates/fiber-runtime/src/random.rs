@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use crate::splitmix::SplitMix64;
 
-/// A generator that is drawn from through a shared reference.
+/// A random generator that can be used through a shared reference.
 #[derive(Debug)]
 pub(crate) struct Random(Cell<SplitMix64>);
 

@@ -55,7 +55,8 @@ impl<T> Spin<T> {
         Self { locked: AtomicBool::new(false), value: UnsafeCell::new(value) }
     }
 
-    /// A lock around `value`, not held. (What a model is made of cannot be made in a constant.)
+    /// Returns an unlocked lock around `value`. The atomics of a model cannot be created in a
+    /// `const fn`.
     #[cfg(fiber_model)]
     pub fn new(value: T) -> Self {
         Self { locked: AtomicBool::new(false), value: UnsafeCell::new(value) }
@@ -68,14 +69,14 @@ impl<T> Spin<T> {
 }
 
 impl<T> Spin<T> {
-    /// In a forked child: the lock as new, although a thread that the child does not have may have
-    /// held it. The old value, which may be half changed, is not dropped.
+    /// Resets the lock in a forked child, although a thread that the child does not have may have
+    /// held it. The old value may be half changed, and is not dropped.
     ///
     /// # Safety
     /// No other thread uses the lock, and no thread in its critical section goes on.
     #[allow(dead_code, reason = "used by the hooks only")]
     pub(crate) unsafe fn renew(&self, value: T) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { self.value.get().write(value) };
         self.locked.store(false, Ordering::Release);
     }
@@ -118,7 +119,8 @@ impl<T: ?Sized> Spin<T> {
                     spins += 1;
                     spin_loop();
                 } else {
-                    // The raw call: the hooked `sched_yield` would switch fibers.
+                    // This is the raw system call, because the hooked `sched_yield` would switch
+                    // fibers.
                     crate::sys::sched_yield();
                 }
             }

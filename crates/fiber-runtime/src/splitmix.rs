@@ -42,7 +42,7 @@ impl SplitMix64 {
         ((self.next() as u128 * (limit as u128 + 1)) >> 64) as u64
     }
 
-    /// Makes numbers that look random of numbers in a row.
+    /// Scrambles a number, so that consecutive inputs give outputs that look random.
     #[inline]
     pub const fn mix(mut z: u64) -> u64 {
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -26,7 +26,7 @@ use crate::engine::stack::{self, guards};
 /// ```
 ///
 /// # Errors
-/// `vm.max_map_count` is too low. The message has a value that is enough.
+/// Fails if `vm.max_map_count` is too low. The message names a value that is enough.
 pub fn check_room(fibers: usize) -> io::Result<()> {
     guards::check(idle(), |_| fibers)
 }
@@ -43,7 +43,7 @@ pub fn check_room(fibers: usize) -> io::Result<()> {
 /// ```
 ///
 /// # Errors
-/// Fewer stacks are free. The runtime logs the error, at most once in ten seconds.
+/// Fails if fewer stacks are free. The runtime logs the error, at most once in ten seconds.
 #[inline]
 pub fn check_reserve(percent: u8) -> io::Result<()> {
     if guards::is_unused(percent) { Ok(()) } else { check_caches(percent) }

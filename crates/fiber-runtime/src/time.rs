@@ -18,7 +18,7 @@ pub use interval::{Interval, interval, interval_at};
 
 /// Waits for `duration`. In a plain thread the thread sleeps.
 pub fn sleep(duration: Duration) {
-    // A duration that no instant can express is for ever.
+    // A duration that is too long for the clock never ends.
     match now().checked_add(duration) {
         Some(deadline) => sleep_until(deadline),
         None => sleep_for_ever(),
@@ -61,7 +61,7 @@ fn sleep_for_ever() {
 
 /// Lets a plain thread sleep, at most until the deadline of the scope it is in.
 fn sleep_thread_until(deadline: Option<Instant>) {
-    /// No sleep of std's can be for ever.
+    /// std has no sleep without an end, so a very long one stands in for it.
     const LONG: Duration = Duration::from_secs(1 << 30);
 
     let (deadline, is_limit) = limit::bound(deadline);

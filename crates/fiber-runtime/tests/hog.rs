@@ -225,7 +225,7 @@ fn an_idle_process_is_not_woken_by_the_monitor() {
         let now = monitor_switches();
         std::mem::replace(&mut before, now) == now && now.is_some()
     });
-    // And it is there when it is needed.
+    // The monitor wakes again when a fiber holds a worker.
     let seen = reports.clone();
     runtime.block_on(|| spins_until(move || !seen.lock().unwrap().is_empty()));
     assert!(report_of(&reports, "block_on").is_some());

@@ -4,9 +4,9 @@ use std::process::exit;
 
 /// A flag that takes a number.
 pub(crate) struct Flag {
-    /// As it is written, with its dashes.
+    /// The flag as it is written, with its dashes.
     pub(crate) name: &'static str,
-    /// What it is without being given.
+    /// The value if the flag is not given.
     pub(crate) default: u64,
     /// One line for the help.
     pub(crate) help: &'static str,

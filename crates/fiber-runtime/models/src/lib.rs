@@ -5,23 +5,23 @@
 //! them (up to a bound on preemptions) and reports a data race, a lost wake (every thread waits: a
 //! deadlock) or a failed assertion.
 //!
-//! The *shipped files* are what is checked: this crate compiles them again, by `#[path]`, with
-//! a `primitive` module of loom's types in the place of `crate::primitive`. What they lean on and
-//! is not in question here (the kernel, the switch of stacks, a clock) stands in `world`, as small
-//! as they allow. Nothing of a protocol is written twice, save what only its caller knows; those
-//! lines are marked `As shipped`.
+//! The models check the *shipped files*, which are those of `fiber-runtime` itself. This crate
+//! compiles them again, by `#[path]`, with a `primitive` module of loom's types in place of
+//! `crate::primitive`. `world` has minimal stand-ins for what they depend on, such as the kernel,
+//! the switch of stacks and the clock. No part of a protocol is written twice, except for steps
+//! that only its caller has. Those lines say that they copy shipped code.
 //!
-//! A model that cannot fail shows nothing. Each was seen failing with the line named in its
-//! documentation broken.
+//! A model that cannot fail shows nothing. So each model's documentation names a change of the
+//! shipped code with which it was seen failing.
 //!
 //! The models run with `cargo test --workspace`. Deeper, for a change in one of the files:
 //!
 //! ```text
 //! LOOM_MAX_PREEMPTIONS=4 cargo test --release -p fiber-runtime-models
 //! ```
-//! Not modelled: `engine/scheduler/running.rs`, whose worker's half has no fence because the kernel
-//! makes it (`membarrier`), which loom has no words for; and the deques of un-started fibers, which
-//! are crossbeam's.
+//! Two parts are not modelled. The worker's half of `engine/scheduler/running.rs` has no fence,
+//! because the kernel makes it (`membarrier`), which loom cannot express. The deques of un-started
+//! fibers are crossbeam's.
 
 #![cfg(test)]
 // The files are compiled for a few of their functions.

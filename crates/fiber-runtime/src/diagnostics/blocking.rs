@@ -14,9 +14,9 @@ use super::dump::{Backtrace, Frame};
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::frames;
 
-/// Stacks that are distinguished, and threads that are started for them. More are not looked at.
+/// The most stacks that are told apart. Each starts one thread. Further stacks are ignored.
 const SITES: usize = 64;
-/// Frames of a stack that are kept.
+/// The most frames that are kept of a stack.
 const FRAMES: usize = 48;
 
 /// The kinds of waits that block a worker.
@@ -47,7 +47,7 @@ pub struct BlockingWait {
     pub kind: BlockingKind,
     /// The runtime's name.
     pub runtime: String,
-    /// The worker, from 0.
+    /// The worker's number, from 0.
     pub worker: usize,
     /// The fiber's number.
     pub fiber: u64,
@@ -65,7 +65,7 @@ pub fn blocking_waits() -> Vec<BlockingWait> {
 }
 
 static REPORTS: Mutex<Vec<BlockingWait>> = Mutex::new(Vec::new());
-/// Hashes of stacks that were seen; 0 is none.
+/// The hashes of the stacks that were seen. 0 marks a free place.
 static SEEN: [AtomicU64; SITES] = [const { AtomicU64::new(0) }; SITES];
 
 /// Looks at the stack of the calling fiber, which is about to block its worker. `otherwise` is the
@@ -91,12 +91,11 @@ pub(crate) fn look(otherwise: BlockingKind) {
         let kind = BlockingKind::of(otherwise, &backtrace);
         publish(BlockingWait { kind, runtime, worker, fiber, name, backtrace });
     };
-    // Without a thread there is no report, but a count.
+    // If no thread can be started, the wait is counted but not reported.
     crate::trace::report_on_thread(name_functions);
 }
 
-/// Whether this stack was not seen before; from now on it was. False also when there is no room to
-/// remember it.
+/// Remembers a stack, and returns whether it is new. Also returns false if the table is full.
 fn is_new(stack: &[u64]) -> bool {
     let mix = |hash: u64, address: &u64| (hash.rotate_left(5) ^ address).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let hash = stack.iter().fold(1, mix) | 1;
@@ -119,8 +118,9 @@ fn publish(wait: BlockingWait) {
             return;
         }
         if !has_subscriber {
-            // The user of a program without a subscriber needs the reason on standard error. It is
-            // written by one call, and before `blocking_waits` has it: the program may end then.
+            // A program without a subscriber gets the reason on standard error. The line is written
+            // in one call, and before `blocking_waits` returns the wait, because the program may
+            // exit as soon as it sees the wait.
             let line = format!("fiber-runtime: {}.\n", wait.summary());
             let _ = std::io::stderr().write_all(line.as_bytes());
         }
@@ -156,9 +156,10 @@ impl BlockingKind {
         }
     }
 
-    /// By the innermost function that is not of the mechanism of waiting itself.
+    /// Returns the kind of a wait, judged by the innermost function that is not part of the waiting
+    /// mechanism itself.
     fn of(otherwise: BlockingKind, backtrace: &Backtrace) -> BlockingKind {
-        /// Whose functions, and what they stand for.
+        /// The libraries that are recognised, and the kind of wait that each makes.
         const KINDS: [(Origin, BlockingKind); 7] = [
             (Origin("std::sync::mpmc::", "library/std/src/sync/mpmc/"), BlockingKind::StdChannel),
             (Origin("std::sync::mpsc::", "library/std/src/sync/mpsc"), BlockingKind::StdChannel),
@@ -168,7 +169,7 @@ impl BlockingKind {
             (Origin("lock_api::", "/lock_api-"), BlockingKind::ParkingLot),
             (Origin("rayon_core::", "/rayon-core-"), BlockingKind::Rayon),
         ];
-        /// How a thread that waits gets to the system call.
+        /// The functions through which a waiting thread reaches the system call.
         const MECHANISM: [Origin; 4] = [
             Origin("std::sync::", "library/std/src/sync/"),
             Origin("std::sys::", "library/std/src/sys/"),
@@ -187,9 +188,9 @@ impl BlockingKind {
     }
 }
 
-/// Where functions come from: how their names begin, and a part of the name of their files. With
-/// line tables only, or for code that was inlined, the name of a function is without its path, but
-/// then its file is known.
+/// Identifies the functions of a library by a prefix of their names and a part of their file names.
+/// With line tables only, or in inlined code, a function's name lacks its path, but its file is
+/// known.
 struct Origin(&'static str, &'static str);
 
 impl Origin {
@@ -199,7 +200,7 @@ impl Origin {
     }
 }
 
-/// How this crate gets to see the stack.
+/// The functions of this crate that lead to the capture of the stack.
 const OWN: [Origin; 5] = [
     Origin("backtrace::", "/backtrace-0"),
     Origin("fiber_runtime::engine::stack::frames::", "fiber-runtime/src/engine/stack/frames.rs"),

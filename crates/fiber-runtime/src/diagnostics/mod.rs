@@ -6,9 +6,9 @@
 //! prints that whenever the process gets a signal. Nothing is recorded in advance, so a program
 //! that is not asked pays nothing.
 //!
-//! A worker lists its fibers between two resumes. One that stays in a fiber for a fifth of a second
-//! is interrupted by a signal (SIGURG, to that thread alone), and its fibers are read in the
-//! handler.
+//! A worker lists its fibers between two resumes. A worker that stays in one fiber for a fifth of a
+//! second is interrupted by a signal (SIGURG, to that thread alone), and the handler reads its
+//! fibers.
 //!
 //! # Hogs
 //! A fiber gives its worker back when it waits. A fiber that computes for long, or blocks in a
@@ -60,9 +60,9 @@
 //! assert!(parser.used <= parser.size);
 //! ```
 //!
-//! Twice of what was used is a good choice; sizes are powers of two. A name that stands alone far
-//! above the others gets a size of its own
-//! ([`FiberBuilder::stack_size`](crate::FiberBuilder::stack_size)), or its deep part goes to
+//! Twice the used size is a good choice. Sizes are powers of two. If the fibers of one name use far
+//! more than the others, give them a size of their own
+//! ([`FiberBuilder::stack_size`](crate::FiberBuilder::stack_size)), or move their deep calls to
 //! [`offload`](crate::offload). A fiber that runs off its stack ends the process with a report of
 //! its name and size.
 //!
@@ -71,10 +71,11 @@
 //! `recv`, `send`, `accept`, `connect`, `open`, `wait4`, `ioctl`, `flock` and waits for a `Mutex`
 //! go on by themselves. As `signal(7)` has it, the kernel fails some calls with `EINTR` all the
 //! same: `poll`, `select`, `epoll_wait`, `nanosleep`, `sleep`, `pause`, `sigtimedwait`, `semop`,
-//! `msgrcv`, `io_getevents`, and socket calls with `SO_RCVTIMEO` or `SO_SNDTIMEO`. `std` repeats
-//! what it calls of them. It concerns calls that block a worker only: a fiber that waits through
-//! the runtime or a hook is off its worker and is never interrupted. A worker is interrupted only
-//! when it has been in one fiber for long, by a dump or by a monitor that is to report stacks.
+//! `msgrcv`, `io_getevents`, and socket calls with `SO_RCVTIMEO` or `SO_SNDTIMEO`. `std` retries
+//! those of them that it calls. This affects only calls that block a worker: a fiber that waits
+//! through the runtime or a hook is off its worker and is never interrupted. A worker is
+//! interrupted only when it has been in one fiber for long, by a dump or by a monitor that is to
+//! report stacks.
 //!
 //! # Processors
 //! Backtraces are known on x86-64 Linux. On aarch64 a dump has everything else.

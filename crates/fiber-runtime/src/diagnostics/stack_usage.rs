@@ -1,4 +1,4 @@
-//! The table of stack usage: marks of fibers that have ended, and of those that are alive.
+//! The table of stack usage, which shows how deep ended and living fibers have used their stacks.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use crate::engine::stack::marks::{Mark, Marks, used_between};
 use crate::engine::stack::stack_size;
 use crate::sync::oneshot;
 
-/// How long a worker has to look at the next stacks of fibers that have not ended.
+/// How long a worker may take to inspect the next stacks of its living fibers.
 const TIMEOUT: Duration = Duration::from_millis(500);
-/// Fibers that a worker looks at before it runs others.
+/// The number of fibers that a worker inspects before it runs fibers again.
 const PIECE: usize = 16;
 
 /// The stack usage of the fibers of one name and stack size.
@@ -24,13 +24,13 @@ const PIECE: usize = 16;
 pub struct StackUsage {
     /// The fibers' name.
     pub name: String,
-    /// Bytes of stack that each had.
+    /// The bytes of stack that each fiber had.
     pub size: usize,
-    /// Bytes that the one that used most has used.
+    /// The most bytes that one of the fibers has used.
     pub used: usize,
-    /// How many have ended.
+    /// The number of these fibers that have ended.
     pub ended: u64,
-    /// How many have not, and were looked at where they wait.
+    /// The number of these fibers that are alive. Their stacks were inspected while they waited.
     pub alive: u64,
 }
 
@@ -46,7 +46,7 @@ pub struct StackUsageTable {
 }
 
 impl StackUsageTable {
-    /// The row with this name that used most.
+    /// Returns the row with the highest usage among those with this name.
     pub fn get(&self, name: &str) -> Option<&StackUsage> {
         self.rows.iter().find(|row| row.name == name)
     }
@@ -86,7 +86,7 @@ pub(crate) fn table(shared: &Shared) -> StackUsageTable {
         let mut seen = 0;
         let answer = loop {
             let answer = receiver.recv_until(Instant::now() + TIMEOUT);
-            // Relaxed: a sign of life.
+            // Relaxed: the count only shows that the worker makes progress.
             let pieces = pieces.load(Ordering::Relaxed);
             if answer.is_ok() || pieces == seen {
                 break answer;
@@ -143,7 +143,8 @@ fn visit(worker: &Worker, from: u32, mut marks: Marks, request: Request) {
             return false;
         }
         left -= 1;
-        // One that runs here is blocking its thread while it panics; its stack is in use.
+        // A fiber that counts as running here blocks its thread during a panic, and its stack is in
+        // use.
         if matches!(fiber.phase.get(), Phase::Parked | Phase::Ready) {
             let guard = fiber.stack_guard.get();
             let used = used_between(guard.1, guard.1 + stack_size(fiber.class));

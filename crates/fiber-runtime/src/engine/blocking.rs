@@ -18,8 +18,8 @@
 //! cannot be interrupted: at the deadline its fiber is cancelled, and ends when the call has; one
 //! that takes longer still is reported.
 //!
-//! [`crate::Metrics`] has its figures: threads, calls queued and done, how long they waited, how
-//! often the queue was full.
+//! [`crate::Metrics`] has the pool's figures: its threads, the queued and the finished calls, how
+//! long calls waited, and how often the queue was full.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -74,7 +74,8 @@ where
 /// ```
 /// use fiber_runtime::{OffloadThread, Runtime};
 ///
-/// Runtime::builder().workers(1).build().unwrap().block_on(|| {
+/// // SAFETY: no fiber waits while it uses a thread-local.
+/// unsafe { Runtime::builder().workers(1).start() }.unwrap().block_on(|| {
 ///     let thread = OffloadThread::new("interpreter");
 ///     let first = thread.offload(|| std::thread::current().id());
 ///     assert_eq!(thread.offload(|| std::thread::current().id()), first);
@@ -84,12 +85,12 @@ where
 pub struct OffloadThread(Pool);
 
 impl OffloadThread {
-    /// `name` is that of the thread.
+    /// Returns a pool whose thread is called `name`.
     pub fn new(name: &str) -> OffloadThread {
         OffloadThread(Pool::with_threads(&Config::default(), 1, name.to_owned()))
     }
 
-    /// As [`offload`]. Calls wait for each other.
+    /// Works as [`offload`]. Calls wait for each other.
     pub fn offload<T: Send>(&self, body: impl FnOnce() -> T + Send) -> T {
         run_in(Some(&self.0), Kind::Call, body)
     }
@@ -101,7 +102,7 @@ impl std::fmt::Debug for OffloadThread {
     }
 }
 
-/// As [`offload`], for a call that looks up a name.
+/// Works as [`offload`], for a call that looks up a name.
 pub(crate) fn offload_lookup<F, T>(body: F) -> T
 where
     F: FnOnce() -> T + Send,
@@ -164,7 +165,7 @@ fn simulate_delay() {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Call = 0,
-    /// It takes as long as a name server likes.
+    /// A name lookup, which a slow name server can delay for long.
     Lookup = 1,
 }
 
@@ -201,7 +202,7 @@ impl<F: FnOnce() -> T, T> Call<F, T> {
     /// # Safety
     /// `call` points to a `Call<F, T>` whose caller waits for its end.
     unsafe fn run(call: *const ()) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         let this = unsafe { &*call.cast::<Self>() };
         let body = this.body.lock(Option::take).expect("a call runs once");
         let result = catch_unwind(AssertUnwindSafe(body));
@@ -215,7 +216,7 @@ impl Completion {
     /// # Safety
     /// `completion` belongs to a call whose caller waits for it.
     unsafe fn announce(completion: *const Completion, count: &AtomicU64) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         let this = unsafe { &*completion };
         let caller = this.caller.lock(Option::take).expect("the caller is stored before the call is queued");
         count.fetch_add(1, Ordering::Relaxed);
@@ -264,12 +265,12 @@ struct Inner {
     done: AtomicU64,
     /// Times a caller found the queue full.
     full: AtomicU64,
-    /// How long the calls waited for a thread, all together and the one that waited longest.
+    /// The total and the longest time that calls have waited for a thread.
     wait_nanos: AtomicU64,
     max_wait_nanos: AtomicU64,
 }
 
-/// See the module's documentation.
+/// The threads of a blocking pool, and its queue of calls.
 pub(crate) struct Pool {
     inner: Arc<Inner>,
 }
@@ -305,7 +306,7 @@ impl Pool {
         }
     }
 
-    /// Fills in what the pool knows of itself.
+    /// Writes the pool's figures into `metrics`.
     pub(crate) fn measure(&self, metrics: &mut Metrics) {
         let inner = &*self.inner;
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -343,7 +344,8 @@ impl Pool {
             },
         };
         if !self.submit(kind, &call) {
-            // The pool is closed or the system has no thread to give: better here than never.
+            // The pool is closed, or the system can start no thread. So the caller runs the call
+            // itself.
             let body = call.body.lock(Option::take).expect("a refused call has not run");
             return body();
         }
@@ -364,7 +366,8 @@ impl Pool {
         }
     }
 
-    /// Queues the call, waiting for room. False: refused.
+    /// Queues the call, and waits for room if the queue is full. Returns false if the pool refuses
+    /// the call.
     fn submit<F: FnOnce() -> T + Send, T: Send>(&self, kind: Kind, call: &Call<F, T>) -> bool {
         enum Next {
             Wake(Thread),
@@ -376,7 +379,8 @@ impl Pool {
         let me = Waiter::current();
         loop {
             let next = self.inner.queue.lock(|queue| {
-                // A stray wake leaves this caller in the line; it must stand there once.
+                // After a spurious wake, the caller is still in the list of waiters, and must not
+                // be listed twice.
                 let waiting = &mut queue.waiting[kind as usize];
                 waiting.retain(|waiter| *waiter != me);
                 if queue.closed {
@@ -422,8 +426,8 @@ impl Pool {
         }
     }
 
-    /// A cancelled caller no longer waits for room. If the news of room has reached it already, the
-    /// next one gets it.
+    /// Removes a cancelled caller from those that wait for room. If it has been woken already, the
+    /// next caller is woken in its place.
     #[cold]
     fn leave_line(&self, kind: Kind, me: &Waiter) {
         let next = self.inner.queue.lock(|queue| {
@@ -437,7 +441,8 @@ impl Pool {
         }
     }
 
-    /// Starts a thread. If the system refuses and there is no other, takes the call back: false.
+    /// Starts a thread. If the system refuses and the pool has no other thread, removes the call
+    /// from the queue and returns false.
     #[cold]
     fn start_thread(&self, kind: Kind, call: *const ()) -> bool {
         let inner = self.inner.clone();
@@ -459,7 +464,7 @@ impl Pool {
 }
 
 impl Inner {
-    /// A thread's life.
+    /// Runs the loop of a thread of the pool.
     fn work(&self) {
         enum Next {
             Run(Job, Option<Waiter>),
@@ -468,11 +473,12 @@ impl Inner {
         }
         let me = std::thread::current();
         let mut waited = Duration::ZERO;
-        // The job that has run, until its caller knows.
+        // The last job stays here until its caller has been told that it is done.
         let mut last: Option<Job> = None;
         loop {
             let next = self.queue.lock(|queue| {
-                // A waker takes the thread off the list; one that wakes by itself does so here.
+                // Whoever wakes an idle thread removes it from the list. A thread that wakes by
+                // itself removes itself here.
                 queue.idle.retain(|thread| thread.id() != me.id());
                 queue.lookups -= usize::from(last.as_ref().is_some_and(|job| job.kind == Kind::Lookup));
                 match queue.next(self.max_lookups) {

@@ -3,7 +3,8 @@
 /// Bytes of a cache line on the supported processors, at least.
 pub(crate) const LINE_BYTES: usize = 64;
 
-/// Most values have a few lines. A loop of unknown length takes longer to begin than they take.
+/// Most values have at most this many cache lines. For them, setting up a loop of unknown length
+/// would take longer than the prefetches.
 const UNROLLED_LINES: usize = 8;
 
 /// Starts to load `value` into the cache, and returns without waiting.

@@ -12,7 +12,7 @@ pub(crate) fn base() -> Instant {
     *BASE.get_or_init(Instant::now)
 }
 
-/// Nanoseconds of a duration; the 584 years that a u64 holds are for ever.
+/// Returns the nanoseconds of a duration. The largest u64, about 584 years, stands for "never".
 #[inline]
 pub(crate) fn saturating_nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
@@ -29,7 +29,7 @@ impl Clock {
         Clock { base: base() }
     }
 
-    /// Nanoseconds from the base to `instant`; zero for all before.
+    /// Returns the nanoseconds from the base to `instant`, or zero if `instant` is earlier.
     #[inline]
     pub(crate) fn nanos(&self, instant: Instant) -> u64 {
         saturating_nanos(instant.saturating_duration_since(self.base))

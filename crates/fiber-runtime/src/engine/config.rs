@@ -10,7 +10,7 @@ use crate::engine::stack;
 /// 2 MiB of a thread, each fiber would have its own, and a parked one would take more than 8 KiB.
 pub(crate) const DEFAULT_STACK: usize = 1 << 20;
 
-/// More workers than this is a mistake.
+/// The most workers of a runtime. A larger number is surely a mistake.
 pub(crate) const MAX_WORKERS: usize = 1024;
 
 /// Threads of the blocking pool by default. Calls may take seconds, and files must be
@@ -22,8 +22,7 @@ const LOOKUP_SHARE: usize = 2;
 const DEFAULT_BLOCKING_QUEUE: usize = 1024;
 /// How long a thread of the blocking pool waits for work before it leaves.
 const DEFAULT_BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// How long a fiber may hold its worker by default. Go's monitor takes the processor
-/// away after as long.
+/// How long a fiber may hold its worker by default. Go preempts a goroutine after the same time.
 const DEFAULT_HOG_LIMIT: Duration = Duration::from_millis(10);
 
 /// A validated configuration.
@@ -40,15 +39,15 @@ pub(crate) struct Config {
     pub(crate) blocking_keep_alive: Duration,
     /// Whether libc calls of its fibers are hooked.
     pub(crate) hooks: bool,
-    /// Whether the program accepts what `panic = "abort"` means for fibers.
+    /// Whether the program may start although it has `panic = "abort"`.
     pub(crate) allow_panic_abort: bool,
-    /// Whether it accepts what the lack of symbols means.
+    /// Whether the program may start although it has no symbols.
     pub(crate) allow_stripped: bool,
     /// Whether to measure how deep stacks are used.
     pub(crate) stack_probe: bool,
     /// Whether SIGUSR1 gives a dump.
     pub(crate) dump_on_signal: bool,
-    /// How long a fiber may hold its worker before it is reported; zero: for ever.
+    /// How long a fiber may hold its worker before it is reported. Zero turns the reports off.
     pub(crate) hog_limit: Duration,
 }
 

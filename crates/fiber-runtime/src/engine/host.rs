@@ -20,12 +20,13 @@ const FIRST_DATE: Duration = Duration::from_secs(1_893_456_000);
 /// The rate of a clock without drift.
 pub(crate) const MILLION: u32 = 1_000_000;
 
-/// See the module's documentation.
+/// The state of one simulated host.
 pub(crate) struct HostState {
     /// The fibers since the host was last started.
     pub(crate) process: Arc<GroupCore>,
     pub(crate) clock: HostClock,
-    /// While the host is frozen: its fibers that are ready, with the runtime's references.
+    /// The ready fibers of a frozen host, with the runtime's references to them. `None` unless the
+    /// host is frozen.
     pub(crate) frozen: Option<Vec<NonNull<Header>>>,
 }
 

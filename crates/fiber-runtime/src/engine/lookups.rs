@@ -27,13 +27,13 @@ const MAX_KEPT: usize = 1024;
 
 pub(crate) type Answer = io::Result<Vec<SocketAddr>>;
 
-/// See the module's documentation.
+/// The name lookups in progress, and the answers that are kept.
 #[derive(Default)]
 pub(crate) struct Lookups(Spin<Names>);
 
 #[derive(Default)]
 struct Names {
-    /// Each has a [`Question`], which removes it.
+    /// The lookups in progress, by name. Each has a [`Question`], which removes it at its end.
     running: BTreeMap<String, Arc<Running>>,
     kept: BTreeMap<String, Kept>,
 }

@@ -1,8 +1,8 @@
-//! The way from a worker to the program's log.
+//! Helps a worker to report to the program's log.
 
 use crate::engine::fiber::plain_calls::disabled;
 
-/// Whether a subscriber hears the events of the calling thread.
+/// Whether a `tracing` subscriber receives the events of the calling thread.
 pub(crate) fn has_subscriber() -> bool {
     !tracing::dispatcher::get_default(|dispatch| dispatch.is::<tracing::subscriber::NoSubscriber>())
 }

@@ -63,9 +63,9 @@ impl PartialEq for Waiter {
     }
 }
 
-/// A fiber or thread that stands in a queue, as its node there knows it: uncounted, because a
-/// waiter in a queue is alive until it is taken out. Standing and being woken on one worker then
-/// costs no atomic operation.
+/// A fiber or thread that waits in a queue, as its node in that queue refers to it. The reference
+/// is not counted, because a waiter in a queue stays alive until it is taken out. So waiting and
+/// being woken on one worker costs no atomic operation.
 #[derive(Clone, Debug)]
 pub(crate) enum Sleeper {
     /// A fiber in [`wait`], or about to be.
@@ -96,7 +96,7 @@ impl Sleeper {
     pub(crate) unsafe fn wake_or_handle(self) -> Option<Waiter> {
         match self {
             Sleeper::Fiber(fiber) => {
-                // SAFETY: the caller's promise: the fiber has not ended.
+                // SAFETY: the caller meets this function's conditions: the fiber has not ended.
                 if unsafe { Fiber::wake_if_local(fiber) } {
                     return None;
                 }
@@ -113,7 +113,7 @@ impl Sleeper {
 #[must_use]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Woken {
-    /// A wake, perhaps a stale one: look at the condition again.
+    /// The waiter was woken. The wake may be stale, so the caller checks its condition again.
     Signal,
     /// The deadline has passed.
     TimedOut,
@@ -167,8 +167,8 @@ pub(crate) fn wait(label: &'static str, deadline: Option<Instant>) -> Woken {
     }
 }
 
-/// As [`wait`], but neither the fiber's cancellation nor the deadline of a scope ends it. In a
-/// fiber.
+/// Works as [`wait`], but neither the fiber's cancellation nor the deadline of a scope ends it. In
+/// a fiber.
 #[cfg(feature = "hook")]
 #[inline(always)]
 pub(crate) fn wait_uncancelled(label: &'static str, deadline: Option<Instant>) -> Woken {

@@ -11,7 +11,8 @@ pub use text::{Text, labels};
 
 use crate::metrics::{Metrics, WorkerMetrics};
 
-/// A figure of one worker: name, whether it only grows, what it is, and where it is.
+/// One metric of a worker: its name, whether it is a counter, its help text, and the function that
+/// reads it.
 type Figure = (&'static str, bool, &'static str, fn(&WorkerMetrics) -> u64);
 
 const FIGURES: [Figure; 21] = [
@@ -38,7 +39,7 @@ const FIGURES: [Figure; 21] = [
     ("blocking_waits_total", true, "waits of fibers that blocked the worker", |worker| worker.blocking_waits),
 ];
 
-/// A table: one line a figure, one column a worker, and the sum.
+/// Prints a table with a line for each metric, a column for each worker, and a column for the sum.
 impl fmt::Display for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let total = self.total();

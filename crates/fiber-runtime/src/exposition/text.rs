@@ -1,5 +1,5 @@
-//! The Prometheus text format, version 0.0.4: what every part of a program appends its metrics
-//! with.
+//! Writes metrics in the Prometheus text format, version 0.0.4. Every part of a program can append
+//! its metrics with it.
 
 use std::fmt::{Display, Write as _};
 
@@ -26,7 +26,7 @@ impl<'a> Text<'a> {
         Text::prefixed(out, "")
     }
 
-    /// As [`new`](Self::new), with `prefix` before each name: `fiber_runtime_`, say.
+    /// Works as [`new`](Self::new), with `prefix` before each name: `fiber_runtime_`, say.
     pub fn prefixed(out: &'a mut String, prefix: &'a str) -> Self {
         Text { out, prefix, bounds: Vec::new(), buckets: 0 }
     }

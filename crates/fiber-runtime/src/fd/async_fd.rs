@@ -9,8 +9,8 @@ use crate::engine::reactor::{self, Interest};
 use crate::net::{native, op};
 use crate::{hook, sys};
 
-/// A descriptor, or something that has one, whose readiness is waited for: by the fiber, or by the
-/// thread when the caller is not in one.
+/// Waits for the readiness of a descriptor, or of a value that has one. A fiber parks, and a plain
+/// thread blocks.
 ///
 /// ```
 /// use std::io::{Read, Write};
@@ -33,7 +33,7 @@ use crate::{hook, sys};
 /// `inner` may own the descriptor or borrow it (`&T` is `AsFd`). Others may wait for the same
 /// descriptor meanwhile: their waits end with `ECANCELED` when its owner closes it, and not before.
 pub struct AsyncFd<T: AsFd> {
-    /// Empty only while `into_inner` takes it.
+    /// The value is `None` only while `into_inner` takes it.
     inner: Option<T>,
 }
 
@@ -42,7 +42,7 @@ impl<T: AsFd> AsyncFd<T> {
     /// not make it so.
     ///
     /// # Errors
-    /// `EBADF` if it is not open.
+    /// Fails with `EBADF` if the descriptor is not open.
     pub fn new(inner: T) -> io::Result<Self> {
         // SAFETY: F_GETFD reads flags and has no argument.
         native(op::check(unsafe { sys::fcntl_raw(inner.as_fd().as_raw_fd(), libc::F_GETFD, 0) }))?;
@@ -53,8 +53,8 @@ impl<T: AsFd> AsyncFd<T> {
     /// collected: until `poll(2)` says so. Regular files and directories are always ready.
     ///
     /// # Errors
-    /// `EBADF` if the descriptor was closed behind this type's back, `EPERM` for what cannot be
-    /// waited for.
+    /// Fails with `EBADF` if other code has closed the descriptor, and `EPERM` for a descriptor
+    /// that cannot be waited for.
     pub fn readable(&self) -> io::Result<()> {
         self.ready(Interest::Read, None)
     }
@@ -62,7 +62,7 @@ impl<T: AsFd> AsyncFd<T> {
     /// Waits until there is room to write, or an error is to be collected.
     ///
     /// # Errors
-    /// As [`AsyncFd::readable`].
+    /// Fails as [`AsyncFd::readable`] does.
     pub fn writable(&self) -> io::Result<()> {
         self.ready(Interest::Write, None)
     }
@@ -70,7 +70,7 @@ impl<T: AsFd> AsyncFd<T> {
     /// Waits for one direction until `deadline`; `None` is for ever.
     ///
     /// # Errors
-    /// As [`AsyncFd::readable`], and `ErrorKind::TimedOut` at the deadline.
+    /// Fails as [`AsyncFd::readable`] does, and with `ErrorKind::TimedOut` at the deadline.
     pub fn ready(&self, interest: Interest, deadline: Option<Instant>) -> io::Result<()> {
         native(op::until_ready(self.raw(), interest, deadline))
     }
@@ -79,15 +79,15 @@ impl<T: AsFd> AsyncFd<T> {
     /// waiting in between.
     ///
     /// # Errors
-    /// The operation's own, and those of [`AsyncFd::readable`].
+    /// The errors of `operation`, and those of [`AsyncFd::readable`].
     pub fn try_io<R>(&self, interest: Interest, operation: impl FnMut(&T) -> io::Result<R>) -> io::Result<R> {
         self.try_io_until(interest, None, operation)
     }
 
-    /// As [`AsyncFd::try_io`], until `deadline`; `None` is for ever.
+    /// Works as [`AsyncFd::try_io`], until `deadline`; `None` is for ever.
     ///
     /// # Errors
-    /// As [`AsyncFd::try_io`], and `ErrorKind::TimedOut` at the deadline.
+    /// Fails as [`AsyncFd::try_io`] does, and with `ErrorKind::TimedOut` at the deadline.
     pub fn try_io_until<R>(
         &self,
         interest: Interest,
@@ -116,9 +116,9 @@ impl<T: AsFd> AsyncFd<T> {
         self.inner.take().expect("it is taken out here only")
     }
 
-    /// The descriptor may be closed from now on. The hook of `close` notices that. Where it is not
-    /// in place, the workers register the number again when they next wait for it. If `inner` can
-    /// own the descriptor, waits for it end as well.
+    /// Prepares for the close of the descriptor. The hook of `close` would notice a close, but may
+    /// be absent. So the workers register the number again when they next wait for it. If `inner`
+    /// can own the descriptor, waits for it end as well.
     fn forget_registration(&self) {
         if hook::sees_closes() {
             return;

@@ -23,7 +23,7 @@ impl EventFd {
     /// A counter at zero. [`EventFd::take`] empties it.
     ///
     /// # Errors
-    /// The process has too many descriptors open.
+    /// Fails if the process has too many descriptors open.
     pub fn new() -> io::Result<Self> {
         Self::from_fd(sys::eventfd()?)
     }
@@ -31,7 +31,7 @@ impl EventFd {
     /// A counter at zero from which [`EventFd::take`] takes one at a time.
     ///
     /// # Errors
-    /// As [`EventFd::new`].
+    /// Fails as [`EventFd::new`] does.
     pub fn semaphore() -> io::Result<Self> {
         Self::from_fd(sys::eventfd_semaphore()?)
     }
@@ -45,7 +45,7 @@ impl EventFd {
     /// Adds `amount`. Waits while the count would pass [`EventFd::MAX`].
     ///
     /// # Errors
-    /// `ErrorKind::InvalidInput` for `u64::MAX`, which the kernel does not take.
+    /// Fails with `ErrorKind::InvalidInput` for `u64::MAX`, which the kernel does not take.
     pub fn add(&self, amount: u64) -> io::Result<()> {
         self.fd
             .try_io(Interest::Write, |fd| sys::write(fd.as_raw_fd(), &sys::word_to_bytes(amount)))
@@ -55,15 +55,15 @@ impl EventFd {
     /// Waits until the counter is not zero, and takes what is there (of a semaphore, one).
     ///
     /// # Errors
-    /// The kernel's, which a living counter does not have.
+    /// Returns the error of `read(2)`, which is not expected while the descriptor is open.
     pub fn take(&self) -> io::Result<u64> {
         self.take_until(None)
     }
 
-    /// As [`EventFd::take`], until `deadline`; `None` is for ever.
+    /// Works as [`EventFd::take`], until `deadline`; `None` is for ever.
     ///
     /// # Errors
-    /// `ErrorKind::TimedOut` at the deadline.
+    /// Fails with `ErrorKind::TimedOut` at the deadline.
     pub fn take_until(&self, deadline: Option<Instant>) -> io::Result<u64> {
         let mut count = [0; 8];
         self.fd.try_io_until(Interest::Read, deadline, |fd| sys::read(fd.as_raw_fd(), &mut count))?;
@@ -73,7 +73,7 @@ impl EventFd {
     /// Takes what is there without waiting: zero if nothing is.
     ///
     /// # Errors
-    /// The kernel's, which a living counter does not have.
+    /// Returns the error of `read(2)`, which is not expected while the descriptor is open.
     pub fn try_take(&self) -> io::Result<u64> {
         let mut count = [0; 8];
         match sys::read(self.as_raw_fd(), &mut count) {

@@ -1,9 +1,10 @@
 //! Descriptors of any kind: readiness for those that a fiber can wait for, and the kernel's counter
 //! of events.
 //!
-//! [`AsyncFd`] is the way to what this crate has no type for: a device, a netlink socket, a
-//! timerfd, inotify, the descriptor that a C library hands out. Sockets have [`crate::net`], pipes
-//! [`crate::pipe`], regular files [`crate::fs`] (the kernel calls those always ready).
+//! Use [`AsyncFd`] for descriptors that this crate has no type for, such as a device, a netlink
+//! socket, a timerfd, inotify, or a descriptor from a C library. Sockets have [`crate::net`], and
+//! pipes [`crate::pipe`]. Regular files have [`crate::fs`], because the kernel reports them as
+//! always ready.
 
 mod async_fd;
 mod event_fd;

@@ -21,7 +21,7 @@ use crate::time;
 
 const SHORTEST: Duration = Duration::from_micros(50);
 const LONGEST: Duration = Duration::from_millis(10);
-/// The longest between two looks at what has a descriptor that signals it as well.
+/// The longest pause between two attempts, if a descriptor signals the event, too.
 const LONGEST_NOTIFIED: Duration = Duration::from_millis(100);
 
 /// Whether the calling fiber may yield in the middle of a call. In a simulation it blocks instead,
@@ -32,15 +32,15 @@ pub(crate) fn may_yield() -> bool {
         && !unwinding::keeps_worker()
 }
 
-/// Repeats `attempt` until it gives something.
+/// Repeats `attempt` until it returns a value.
 ///
 /// # Errors
-/// `ECANCELED` if the fiber is cancelled, `ETIMEDOUT` past the deadline of a scope.
+/// Fails with `ECANCELED` if the fiber is cancelled, `ETIMEDOUT` past the deadline of a scope.
 pub(crate) fn until<T>(attempt: impl FnMut() -> Option<T>) -> Result<T, Stop> {
     until_notified(None, attempt)
 }
 
-/// As [`until`], looking sooner when `notifier` becomes readable.
+/// Works as [`until`], looking sooner when `notifier` becomes readable.
 pub(crate) fn until_notified<T>(
     notifier: Option<RawFd>,
     mut attempt: impl FnMut() -> Option<T>,
@@ -61,7 +61,7 @@ pub(crate) fn until_notified<T>(
             Some(fd) => match op::wait(fd, Interest::Read, Some(until)) {
                 Err(Stop::TimedOut) => cancel::stop_of_call().map_or(Ok(()), Err),
                 Err(Stop::Errno(errno)) if errno != libc::ECANCELED => {
-                    // It cannot be waited for after all.
+                    // The notifier cannot be waited for, so polling goes on without it.
                     notifier = None;
                     Ok(())
                 }
@@ -73,7 +73,8 @@ pub(crate) fn until_notified<T>(
     }
 }
 
-/// There is no time-out in these calls that a scope's deadline could be taken for.
+/// Converts an expired deadline of a scope into `ETIMEDOUT`. These calls have no timeout of their
+/// own that it could be reported as.
 fn in_time(stop: Stop) -> Stop {
     match stop {
         Stop::TimedOut => Stop::Errno(libc::ETIMEDOUT),
@@ -81,7 +82,8 @@ fn in_time(stop: Stop) -> Stop {
     }
 }
 
-/// The result of a raw call that is to be tried again if it says `again`.
+/// Converts the result of a raw call. Returns `None` if the error is `again`, which means that the
+/// call should be retried.
 pub(crate) fn unless(again: c_int, result: isize) -> Option<Result<usize, Stop>> {
     match op::check(result) {
         Err(Stop::Errno(errno)) if errno == again => None,

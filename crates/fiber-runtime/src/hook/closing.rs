@@ -1,6 +1,6 @@
-//! Calls that close descriptors inside libc or the kernel, by no call of `close`. Fibers that wait
-//! for these descriptors are woken as they are by `close`; and the next file of the same number is
-//! registered anew.
+//! Hooks the calls that close descriptors inside libc or the kernel, without a call of `close`.
+//! Fibers that wait for these descriptors are woken as they are by `close`, and the next file with
+//! the same number is registered again.
 
 #[cfg(not(target_feature = "crt-static"))]
 use libc::{FILE, c_void};
@@ -26,25 +26,26 @@ pub(crate) const SYMBOLS: &[Symbol] = &[
     Symbol::new("close_range", close_range as *const ()),
 ];
 
-/// What is defined here: libc's own streams could not be reached behind ours.
+/// The libc functions that this file defines in this build. The functions for streams are left out,
+/// because their hooks could not reach libc's own.
 #[cfg(target_feature = "crt-static")]
 pub(crate) const SYMBOLS: &[Symbol] = &[Symbol::new("close_range", close_range as *const ())];
 
 /// # Safety
-/// As for libc's `close_range`: the caller owns the descriptors.
+/// The conditions of libc's `close_range` apply: the caller owns the descriptors.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn close_range(first: c_uint, last: c_uint, flags: c_int) -> c_int {
-    // With flags they are not closed yet, or closed for the calling thread alone.
+    // With flags, the descriptors are not closed yet, or are closed only for the calling thread.
     if flags == 0 && first <= last {
         reactor::closing_range(first, last);
     }
     let (first, last, flags) = (first as usize, last as usize, flags as usize);
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     plain(unsafe { sys::syscall6(libc::SYS_close_range, first, last, flags, 0, 0, 0) }) as c_int
 }
 
 /// # Safety
-/// As for libc's `closefrom`: the caller owns the descriptors.
+/// The conditions of libc's `closefrom` apply: the caller owns the descriptors.
 #[cfg(not(target_feature = "crt-static"))]
 #[unsafe(no_mangle)]
 unsafe extern "C" fn closefrom(first: c_int) {
@@ -53,36 +54,35 @@ unsafe extern "C" fn closefrom(first: c_int) {
     let least = c_uint::try_from(first).unwrap_or(0);
     reactor::closing_range(least, c_uint::MAX);
     match CLOSE_FROM.address() {
-        // SAFETY: libc's function of that name has this type, and the caller's promise is its
-        // condition.
+        // SAFETY: libc's function of that name has this type, and the caller meets its conditions.
         Some(address) => unsafe {
             std::mem::transmute::<*const c_void, unsafe extern "C" fn(c_int)>(address)(first);
         },
-        // musl has none.
+        // musl has no `closefrom`.
         // SAFETY: as above.
         None => drop(unsafe { close_range(least, c_uint::MAX, 0) }),
     }
 }
 
 /// # Safety
-/// As for libc's `fclose`.
+/// The conditions of libc's `fclose` apply.
 #[cfg(not(target_feature = "crt-static"))]
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fclose(stream: *mut FILE) -> c_int {
     static CLOSE: LibcSymbol = LibcSymbol::new(c"fclose");
 
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { close_stream(&CLOSE, stream) }
 }
 
 /// # Safety
-/// As for libc's `pclose`.
+/// The conditions of libc's `pclose` apply.
 #[cfg(not(target_feature = "crt-static"))]
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pclose(stream: *mut FILE) -> c_int {
     static CLOSE: LibcSymbol = LibcSymbol::new(c"pclose");
 
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { close_stream(&CLOSE, stream) }
 }
 
@@ -92,7 +92,7 @@ unsafe extern "C" fn pclose(stream: *mut FILE) -> c_int {
 unsafe fn close_stream(close: &LibcSymbol, stream: *mut FILE) -> c_int {
     if !stream.is_null() {
         let before = errno::get();
-        // SAFETY: the caller's promise: the stream is open.
+        // SAFETY: the caller meets this function's conditions: the stream is open.
         let fd = unsafe { libc::fileno(stream) };
         errno::set(before);
         if fd >= 0 {
@@ -101,7 +101,6 @@ unsafe fn close_stream(close: &LibcSymbol, stream: *mut FILE) -> c_int {
         }
     }
     let Some(close) = close.address() else { return libc::EOF };
-    // SAFETY: both functions of that kind have this type, and the caller's promise is their
-    // condition.
+    // SAFETY: both functions of that kind have this type, and the caller meets their conditions.
     unsafe { std::mem::transmute::<*const c_void, unsafe extern "C" fn(*mut FILE) -> c_int>(close)(stream) }
 }

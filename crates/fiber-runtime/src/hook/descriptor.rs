@@ -1,4 +1,5 @@
-//! What changes a descriptor: in threads, too, because fibers may be waiting for it.
+//! Hooks the calls that close or change a descriptor. They act in plain threads, too, because
+//! fibers may be waiting for that descriptor.
 
 use std::os::fd::RawFd;
 use std::ptr;
@@ -29,7 +30,7 @@ pub(crate) const SYMBOLS: &[Symbol] = &[
 ];
 
 /// # Safety
-/// As for libc's `close`: the caller owns the descriptor.
+/// The conditions of libc's `close` apply: the caller owns the descriptor.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn close(fd: c_int) -> c_int {
     #[cfg(feature = "sim-std")]
@@ -37,28 +38,30 @@ pub(crate) unsafe extern "C" fn close(fd: c_int) -> c_int {
         return simulated::descriptor::close(fd);
     }
     if fd >= 0 {
-        // In threads too: fibers may wait for what a thread closes.
+        // Plain threads do this, too, because fibers may wait for a descriptor that a thread
+        // closes.
         reactor::closing(fd as RawFd);
     }
     if files::closing(fd) {
-        // A simulation has closed it. The kernel has given the number to another file only if the
-        // process had no lower one left, and then this call is more likely for that file.
-        // SAFETY: the caller's promise.
+        // A simulation has already closed this descriptor. The kernel has given the number to
+        // another file only if the process had no lower one left, and then this call is more likely
+        // for that file.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { sys::close_raw(fd) };
         return 0;
     }
     Probe::Close.arrived();
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     if let Some(closed) = unsafe { socket::close_lingering(fd) } {
         return errno.finish(closed, 0);
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     plain(unsafe { sys::close_raw(fd) }) as c_int
 }
 
 /// # Safety
-/// As for libc's `dup2`: the caller owns `new`, whose file is closed.
+/// The conditions of libc's `dup2` apply: the caller owns `new`, whose file is closed.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn dup2(old: c_int, new: c_int) -> c_int {
     if old == new {
@@ -67,25 +70,26 @@ pub(crate) unsafe extern "C" fn dup2(old: c_int, new: c_int) -> c_int {
         let open = plain(unsafe { sys::fcntl_raw(old, libc::F_GETFD, 0) });
         return if open < 0 { -1 } else { new };
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { dup3(old, new, 0) }
 }
 
 /// # Safety
-/// As for libc's `dup3`: the caller owns `new`, whose file is closed.
+/// The conditions of libc's `dup3` apply: the caller owns `new`, whose file is closed.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn dup3(old: c_int, new: c_int, flags: c_int) -> c_int {
     #[cfg(feature = "sim-std")]
     if simulated::owns(old) || simulated::owns(new) {
         return simulated::refuse("dup2 or dup3 on a socket", "Use dup");
     }
-    // As for `close`: fibers may wait for the file that goes away. It stays where the call fails.
+    // Fibers may wait for the file that is replaced, so they are woken as by `close`. If the call
+    // fails, that file stays.
     let is_foreign = files::is_foreign(new);
     if new >= 0 && is_replaced(old, new, flags) {
         reactor::closing(new as RawFd);
         files::closing(new);
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { sys::dup3_raw(old, new, flags) };
     if outcome >= 0 && !is_foreign {
         files::adopt_in_place(new);
@@ -104,7 +108,7 @@ fn is_replaced(old: c_int, new: c_int, flags: c_int) -> bool {
 const TIMEOUTS: [c_int; 4] = [libc::SO_RCVTIMEO, libc::SO_SNDTIMEO, 66, 67];
 
 /// # Safety
-/// As for libc's `setsockopt`.
+/// The conditions of libc's `setsockopt` apply.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn setsockopt(
     fd: c_int,
@@ -115,13 +119,13 @@ pub(crate) unsafe extern "C" fn setsockopt(
 ) -> c_int {
     #[cfg(feature = "sim-std")]
     if simulated::owns(fd) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { simulated::options::set(fd, (level, option), value, length) };
     }
     if level == libc::SOL_TCP && option == libc::TCP_ULP {
         reactor::socket_buffer::layered();
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { sys::setsockopt_raw(fd, level, option, value, length) };
     if level == libc::SOL_SOCKET && TIMEOUTS.contains(&option) {
         blocking_mode::changed();
@@ -139,12 +143,13 @@ pub(crate) unsafe extern "C" fn setsockopt(
     plain(outcome) as c_int
 }
 
-/// libc's is variadic. This one is called by the same instructions: on x86-64 and aarch64 Linux a
-/// variadic call passes its integers and pointers in the registers of a call with fixed arguments.
-/// Like libc's, it hands the register on, whether the command has an argument or not.
+/// libc's `fcntl` is variadic, and this one is not. The same instructions can call both, because on
+/// x86-64 and aarch64 Linux, a variadic call passes its integers and pointers in the same registers
+/// as a call with fixed arguments. Like libc's, this function passes the third argument on, whether
+/// the command has one or not.
 ///
 /// # Safety
-/// As for libc's `fcntl`.
+/// The conditions of libc's `fcntl` apply.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn fcntl(fd: c_int, command: c_int, argument: usize) -> c_int {
     #[cfg(feature = "sim-std")]
@@ -153,7 +158,7 @@ pub(crate) unsafe extern "C" fn fcntl(fd: c_int, command: c_int, argument: usize
     }
     match command {
         libc::F_SETFL => {
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller meets this function's conditions.
             let outcome = unsafe { sys::fcntl_raw(fd, command, argument) };
             if outcome >= 0 && argument as c_int & libc::O_NONBLOCK != 0 {
                 blocking_mode::changed();
@@ -161,22 +166,23 @@ pub(crate) unsafe extern "C" fn fcntl(fd: c_int, command: c_int, argument: usize
             plain(outcome) as c_int
         }
         libc::F_GETOWN => owner(fd),
-        // SAFETY: the caller's promise; the descriptor is new.
+        // SAFETY: the caller meets this function's conditions; the descriptor is new.
         libc::F_DUPFD | libc::F_DUPFD_CLOEXEC => unsafe {
             files::adopt(plain(sys::fcntl_raw(fd, command, argument)) as c_int)
         },
         // SAFETY: the command reads flags and has no argument.
         libc::F_GETFD => match unsafe { sys::fcntl_raw(fd, command, 0) } {
-            // A debug build of `std` asks before it closes a descriptor, and aborts at an error.
+            // A debug build of `std` makes this call before it closes a descriptor, and aborts at
+            // an error.
             ..0 if files::is_revoked(fd) => libc::FD_CLOEXEC,
             outcome => plain(outcome) as c_int,
         },
         libc::F_SETLKW | libc::F_OFD_SETLKW if in_fiber(Probe::Other) => {
             let errno = Errno::save();
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller meets this function's conditions.
             errno.finish(unsafe { lock::set_and_wait(fd, command, argument) }, libc::ETIMEDOUT)
         }
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         _ => plain(unsafe { lock::fcntl_raw(fd, command, argument) }) as c_int,
     }
 }
@@ -184,10 +190,10 @@ pub(crate) unsafe extern "C" fn fcntl(fd: c_int, command: c_int, argument: usize
 /// An alias of `fcntl`: file offsets have 64 bits on these machines in any case.
 ///
 /// # Safety
-/// As for libc's `fcntl64`.
+/// The conditions of libc's `fcntl64` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fcntl64(fd: c_int, command: c_int, argument: usize) -> c_int {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { fcntl(fd, command, argument) }
 }
 
@@ -206,18 +212,18 @@ fn owner(fd: c_int) -> c_int {
     }
 }
 
-/// libc's is variadic: see [`fcntl`].
+/// libc's `ioctl` is variadic. [`fcntl`] explains why fixed arguments work.
 ///
 /// # Safety
-/// As for libc's `ioctl`.
+/// The conditions of libc's `ioctl` apply.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn ioctl(fd: c_int, request: libc::c_ulong, argument: usize) -> c_int {
     #[cfg(feature = "sim-std")]
     if simulated::owns(fd) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { simulated::options::ioctl(fd, request, argument) };
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { sys::ioctl_raw(fd, request as usize, argument) };
     // The kernel looks at 32 bits of the request.
     if request as u32 == libc::FIONBIO as u32 && outcome >= 0 {

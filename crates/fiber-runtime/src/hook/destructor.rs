@@ -1,6 +1,8 @@
-//! Destructors of thread-locals: those that a fiber has for itself are the fiber's.
+//! Hooks the registration of destructors of thread-locals. A thread-local that a fiber has for
+//! itself is destroyed at the end of that fiber.
 //!
-//! Not where libc is linked statically: its own definition could not be reached behind ours.
+//! The hook is left out where libc is linked statically, because it could not reach libc's own
+//! definition.
 #![cfg_attr(target_feature = "crt-static", allow(dead_code, reason = "nothing is defined there"))]
 
 use libc::{c_int, c_void};
@@ -24,8 +26,8 @@ pub(crate) const SYMBOLS: &[Symbol] = &[];
 type Register = unsafe extern "C" fn(Destroy, *mut u8, *mut c_void) -> c_int;
 
 /// # Safety
-/// As for libc's `__cxa_thread_atexit_impl`: `destroy` may be called with `object` at the end of
-/// the thread, or of the fiber.
+/// The conditions of libc's `__cxa_thread_atexit_impl` apply: `destroy` may be called with `object`
+/// at the end of the thread, or of the fiber.
 #[cfg_attr(not(target_feature = "crt-static"), unsafe(no_mangle))]
 unsafe extern "C" fn __cxa_thread_atexit_impl(destroy: Destroy, object: *mut u8, dso: *mut c_void) -> c_int {
     if thread_locals::keep(destroy, object) {
@@ -36,7 +38,7 @@ unsafe extern "C" fn __cxa_thread_atexit_impl(destroy: Destroy, object: *mut u8,
     let (destroy, object) =
         if cfg!(feature = "sim") { unless_borrowed(destroy, object) } else { (destroy, object) };
     match libc_register() {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         Some(register) => unsafe { register(destroy, object, dso) },
         None => -1,
     }
@@ -54,9 +56,9 @@ fn libc_register() -> Option<Register> {
 /// simulation has leaked borrows it by then.
 fn unless_borrowed(destroy: Destroy, object: *mut u8) -> (Destroy, *mut u8) {
     /// # Safety
-    /// `pair` is from below, and the thread ends.
+    /// `pair` was allocated by the code below, and the thread is ending.
     unsafe extern "C" fn destroy_pair(pair: *mut u8) {
-        // SAFETY: the caller's promise; libc calls a destructor once.
+        // SAFETY: the caller meets this function's conditions; libc calls a destructor once.
         unsafe {
             let (destroy, object) = pair.cast::<(Destroy, *mut u8)>().read();
             libc::free(pair.cast());
@@ -66,8 +68,8 @@ fn unless_borrowed(destroy: Destroy, object: *mut u8) -> (Destroy, *mut u8) {
         }
     }
 
-    // SAFETY: the memory has room for the pair. It is libc's, because the global allocator may be
-    // the caller.
+    // SAFETY: the memory has room for the pair. It comes from libc's allocator, because the global
+    // allocator may be the caller.
     unsafe {
         let pair = libc::malloc(size_of::<(Destroy, *mut u8)>()).cast::<(Destroy, *mut u8)>();
         if pair.is_null() {

@@ -1,5 +1,5 @@
-//! What libc's checked functions (`__poll_chk`, ...) do beside the call: programs built with
-//! `_FORTIFY_SOURCE` say how much room there is.
+//! The extra check of libc's fortified functions, such as `__poll_chk`. Programs built with
+//! `_FORTIFY_SOURCE` pass the size of their buffer to these functions.
 
 use crate::sys;
 
@@ -13,7 +13,7 @@ pub(crate) fn check(wanted: usize, room: usize) {
 
 #[cold]
 fn overflow() -> ! {
-    // By the kernel alone: what memory holds is not to be relied on any more.
+    // The message is written by a raw system call, because memory may already be corrupt.
     let _ = sys::write(2, b"*** buffer overflow detected ***: terminated\n");
     sys::thread_end::abort()
 }

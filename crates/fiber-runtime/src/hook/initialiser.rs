@@ -16,8 +16,8 @@
 //! No function is called at the beginning of an initialiser, so this cannot be prevented. But the
 //! destructor is registered when the first initialiser ends. Until then only initialisers have the
 //! address of the thread-local. So if it is on the stack of a suspended fiber, that fiber is in an
-//! initialiser, too, and the program is warned before the harm is done. Once, because the search
-//! takes time. A simulation always searches, and stops the other fiber.
+//! initialiser, too, and the program is warned before the harm is done. The warning is given only
+//! once, because the search takes time. A simulation always searches, and stops the other fiber.
 
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,12 +28,13 @@ use crate::engine::stack::registers;
 use crate::hook::outcome::Errno;
 use crate::trace;
 
-/// Fibers whose stacks are searched: a millisecond's work.
+/// The most fibers whose stacks are searched, which takes about a millisecond.
 const MOST_FIBERS: usize = 1_000;
 
 static IS_REPORTED: AtomicBool = AtomicBool::new(false);
 
-/// The calling thread has made the thread-local at `address`, and registers its destructor.
+/// Checks the thread-local at `address`, which the calling thread has just created, and whose
+/// destructor it is registering.
 pub(super) fn check(address: usize) {
     let is_simulated = Worker::with_current_fiber(|worker, fiber| {
         let Some(sim) = worker.sim() else { return false };
@@ -52,7 +53,8 @@ pub(super) fn check(address: usize) {
     };
     if !IS_REPORTED.swap(true, Ordering::Relaxed) {
         let errno = Errno::save();
-        // On another thread: the caller may be in the middle of a subscriber.
+        // The report is made on another thread, because the caller may be in the middle of a
+        // subscriber.
         let publish = move || match trace::has_subscriber() {
             true => tracing::warn!("{warning}"),
             false => drop(std::io::stderr().write_all(format!("fiber-runtime: {warning}.\n").as_bytes())),

@@ -1,8 +1,8 @@
 //! libc's own definition of a function that is defined here as well.
 //!
-//! By its name one arrives at the hook. `dlsym(RTLD_NEXT)` finds the definition behind it, once, at
-//! the first call. It may allocate, so a function that an allocator calls must not be reached in
-//! this way. A program that is linked statically has no other definition to find.
+//! A call by name reaches the hook. `dlsym(RTLD_NEXT)` finds libc's definition once, at the first
+//! call. That may allocate, so a function that an allocator calls must not be reached in this way.
+//! A statically linked program has no second definition to find.
 
 use std::ffi::{CStr, c_void};
 use std::ptr;
@@ -24,7 +24,8 @@ impl LibcSymbol {
         LibcSymbol { name, version: None, found: AtomicPtr::new(ptr::null_mut()) }
     }
 
-    /// A function of which glibc has several versions: `dlsym` finds the oldest.
+    /// Names one version of a function of which glibc has several. `dlsym` alone would find the
+    /// oldest.
     #[cfg(not(target_feature = "crt-static"))]
     pub(crate) const fn versioned(name: &'static CStr, version: &'static CStr) -> Self {
         LibcSymbol { version: Some(version), ..LibcSymbol::new(name) }

@@ -92,9 +92,9 @@
 //!   a mask that lets blocked signals in. Handlers run on the worker's thread meanwhile, or on any
 //!   other.
 //! - `O_NONBLOCK` and socket timeouts are asked of the kernel when a call first has to wait for a
-//!   descriptor, and again after the process has set either on any descriptor. A change past libc
-//!   (by a system call instruction of a library's own, or in another process that shares the open
-//!   file) after a fiber has waited for that descriptor is not noticed until then.
+//!   descriptor, and again after the process has set either on any descriptor. A change that
+//!   bypasses libc (by a library's own system call instruction, or in another process that shares
+//!   the open file) after a fiber has waited for that descriptor is not noticed until then.
 //! - `connect` of a blocking socket makes its open file `O_NONBLOCK` for the microseconds that the
 //!   system call takes, because it has no flag of its own for that. Another thread that uses the
 //!   same socket just then may get `EAGAIN`, and one that sets `O_NONBLOCK` just then sets it in
@@ -105,8 +105,8 @@
 //!   because no caller expects anything else. Later ones take their time.
 //! - Past the deadline of a scope ([`crate::with_deadline`]) a call fails as if a time-out of its
 //!   own had expired: `EAGAIN` for sockets and pipes, `EINPROGRESS` for `connect`; `poll`, `select`
-//!   and `epoll_wait` report nothing ready, the first sleep ends early. What does not wait in any
-//!   case, on a descriptor with `O_NONBLOCK`, is done as ever.
+//!   and `epoll_wait` report nothing ready, the first sleep ends early. A call on a descriptor with
+//!   `O_NONBLOCK` never waits, and works as usual.
 //! - A hook never unwinds, and blocks the thread instead of switching while its fiber runs the
 //!   panic hook.
 //! - A fiber may hold a lock of `std::sync` across a hooked call. Writes to a log file or to
@@ -117,8 +117,8 @@
 //!   in which the worker may block until the next connection: a listener that another *process*
 //!   accepts from, and a thread that was inside `accept` before the first fiber came. Use
 //!   [`crate::net::TcpListener`], or `O_NONBLOCK`, there.
-//! - An `accept` that fails for want of descriptors or memory says so after a millisecond, so that
-//!   a loop that goes on accepting does not keep the worker.
+//! - An `accept` that fails for lack of descriptors or memory returns its error after a
+//!   millisecond, so that a loop that goes on accepting does not keep the worker.
 
 use crate::engine::fiber::plain_calls::is_cooperative;
 #[cfg(feature = "hook")]

@@ -26,7 +26,7 @@ macro_rules! system_calls {
             unsafe extern "C" fn $name($($parameter: $type),*) -> c_int {
                 let given = [$($argument as usize),*];
                 let arguments = std::array::from_fn(|index| given.get(index).copied().unwrap_or(0));
-                // SAFETY: the caller's promise.
+                // SAFETY: the caller meets this function's conditions.
                 plain(unsafe { files::system_call(libc::$number, arguments) }) as c_int
             }
         )*
@@ -78,8 +78,8 @@ macro_rules! library_calls {
                 let Some(own) = OWN.address().or_else(|| in_librt(&OWN)) else {
                     return plain(-(libc::ENOSYS as isize)) as c_int;
                 };
-                // SAFETY: libc's function has this type, and the caller's promise is its condition.
-                // The descriptor is new.
+                // SAFETY: libc's function has this type, and the caller meets its conditions. The
+                // descriptor is new.
                 unsafe {
                     let own = transmute::<*const c_void, unsafe extern "C" fn($($type),*) -> c_int>(own);
                     files::adopt(own($($parameter),*))
@@ -137,22 +137,22 @@ fn in_librt(symbol: &LibcSymbol) -> Option<*const c_void> {
 }
 
 /// # Safety
-/// As for libc's `fopen`.
+/// The conditions of libc's `fopen` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fopen(path: *const c_char, mode: *const c_char) -> *mut FILE {
     type Open = unsafe extern "C" fn(*const c_char, *const c_char) -> *mut FILE;
     static OPEN: LibcSymbol = LibcSymbol::new(c"fopen");
 
     let Some(open) = OPEN.address() else { return ptr::null_mut() };
-    // SAFETY: libc's function has this type, and the caller's promise is its condition.
+    // SAFETY: libc's function has this type, and the caller meets its conditions.
     unsafe { adopt_stream(transmute::<*const c_void, Open>(open)(path, mode), mode) }
 }
 
 /// # Safety
-/// As for libc's `fopen64`. Offsets have 64 bits either way.
+/// The conditions of libc's `fopen64` apply. Offsets have 64 bits either way.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fopen64(path: *const c_char, mode: *const c_char) -> *mut FILE {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { fopen(path, mode) }
 }
 
@@ -178,7 +178,8 @@ unsafe fn adopt_stream(stream: *mut FILE, mode: *const c_char) -> *mut FILE {
     if stream.is_null() || !files::is_simulated() {
         return stream;
     }
-    // SAFETY: the caller's promise. Nothing else has the stream, or the copy of its descriptor.
+    // SAFETY: the caller meets this function's conditions. Nothing else has the stream, or the copy
+    // of its descriptor.
     unsafe {
         let own = libc::fileno(stream);
         let command =
@@ -201,13 +202,12 @@ unsafe fn adopt_stream(stream: *mut FILE, mode: *const c_char) -> *mut FILE {
 }
 
 /// # Safety
-/// As for libc's `opendir`.
+/// The conditions of libc's `opendir` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn opendir(path: *const c_char) -> *mut DIR {
     static OPEN: LibcSymbol = LibcSymbol::new(c"opendir");
 
-    // SAFETY: libc's function has this type, and the caller's promise is the condition of each
-    // call.
+    // SAFETY: libc's function has this type, and the caller meets the conditions of each call.
     unsafe {
         if let Some(own) = OPEN.address().filter(|_| !files::is_simulated()) {
             return transmute::<*const c_void, unsafe extern "C" fn(*const c_char) -> *mut DIR>(own)(path);
@@ -225,18 +225,17 @@ unsafe extern "C" fn opendir(path: *const c_char) -> *mut DIR {
 }
 
 /// # Safety
-/// As for libc's `closedir`.
+/// The conditions of libc's `closedir` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn closedir(directory: *mut DIR) -> c_int {
     static CLOSE: LibcSymbol = LibcSymbol::new(c"closedir");
 
     let Some(close) = CLOSE.address() else { return -1 };
-    // SAFETY: libc's function has this type, and the caller's promise is the condition of each
-    // call.
+    // SAFETY: libc's function has this type, and the caller meets the conditions of each call.
     unsafe {
         let was_revoked = !directory.is_null() && files::closing(libc::dirfd(directory));
         let result = transmute::<*const c_void, unsafe extern "C" fn(*mut DIR) -> c_int>(close)(directory);
-        // `std` panics at an error.
+        // The close of a revoked descriptor succeeds, because `std` panics at an error.
         if was_revoked { 0 } else { result }
     }
 }
@@ -245,7 +244,7 @@ unsafe extern "C" fn closedir(directory: *mut DIR) -> c_int {
 /// The caller owns `fd`.
 unsafe fn close_after_error(fd: c_int) {
     let error = errno::get();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { libc::close(fd) };
     errno::set(error);
 }
@@ -254,7 +253,7 @@ unsafe fn close_after_error(fd: c_int) {
 /// `pthread_create` would hide the threads of every program from sanitizers.
 ///
 /// # Safety
-/// As for libc's `pthread_attr_setstacksize`.
+/// The conditions of libc's `pthread_attr_setstacksize` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pthread_attr_setstacksize(attributes: *mut pthread_attr_t, bytes: usize) -> c_int {
     type Set = unsafe extern "C" fn(*mut pthread_attr_t, usize) -> c_int;
@@ -266,6 +265,6 @@ unsafe extern "C" fn pthread_attr_setstacksize(attributes: *mut pthread_attr_t, 
         }
     });
     let Some(set) = SET.address() else { return libc::ENOSYS };
-    // SAFETY: libc's function has this type, and the caller's promise is its condition.
+    // SAFETY: libc's function has this type, and the caller meets its conditions.
     unsafe { transmute::<*const c_void, Set>(set)(attributes, bytes) }
 }

@@ -1,11 +1,13 @@
-//! From the outcome of an operation to what libc's callers expect: a value, or -1 and `errno`.
+//! Converts the outcome of an operation into what libc's callers expect: a value, or -1 and
+//! `errno`.
 
 use libc::c_int;
 
 use crate::net::op::Stop;
 use crate::sys::errno;
 
-/// The caller's `errno`, to be left as it was by a call that succeeds, whatever ran in between.
+/// The caller's `errno`. A call that succeeds restores it, whatever other fibers have run in
+/// between.
 pub(crate) struct Errno(c_int);
 
 impl Errno {

@@ -12,7 +12,7 @@ use crate::engine::scheduler::worker::Worker;
 pub(super) enum By {
     /// What `std::thread::park` does.
     Park = 0,
-    /// Any other.
+    /// Any other wait for a futex.
     Futex = 1,
 }
 
@@ -29,7 +29,7 @@ pub(super) fn note(by: By) {
 fn note_wait(by: By) {
     let may_look = Worker::with_current_fiber(|worker, fiber| {
         worker.counters().blocking_waits.add(1);
-        // What unwinds or is held may be inside an allocator.
+        // A fiber that unwinds or is held may be inside an allocator.
         !fiber.flags.is_held() && !std::thread::panicking()
     });
     if may_look == Some(true) {
@@ -49,7 +49,7 @@ fn show(by: By) {
     const LOOKS: u32 = 64;
     static WAITS: [AtomicU32; 2] = [const { AtomicU32::new(0) }; 2];
 
-    // Relaxed: a number.
+    // Relaxed: the count orders nothing else.
     let count = WAITS[by as usize].fetch_add(1, Ordering::Relaxed);
     if count < LOOKS || count.is_power_of_two() {
         let errno = Errno::save();

@@ -32,7 +32,7 @@ pub enum HookError {
     NotTested {
         /// The call that failed.
         action: &'static str,
-        /// How.
+        /// The kind of the error.
         kind: io::ErrorKind,
     },
 }
@@ -53,9 +53,10 @@ pub(crate) enum Probe {
     Futex = 128,
 }
 
-/// How many tests run: while none does, an arriving call costs one load.
+/// The number of tests that are running. While none is, a hooked call costs only one load for this
+/// check.
 static RUNNING: AtomicU32 = AtomicU32::new(0);
-/// The bits of those that were reached by any test.
+/// One bit for each probe that any test has reached.
 static REACHED: AtomicU32 = AtomicU32::new(0);
 
 impl Probe {
@@ -97,7 +98,7 @@ const ON_REQUEST: [(Probe, &CStr); 3] =
 /// as a warning through `tracing`, or on standard error if there is no subscriber for warnings.
 ///
 /// # Errors
-/// They do not, or the crate was built without hooks.
+/// Fails if the calls do not arrive here, or if the crate was built without hooks.
 ///
 /// ```
 /// # #[cfg(feature = "hook")]
@@ -124,10 +125,11 @@ pub(crate) fn check_at_start() {
         Err(error @ HookError::NotLinked { .. }) if tracing::enabled!(tracing::Level::WARN) => {
             tracing::warn!(%error, "the hooks are not in place");
         }
-        // There is no subscriber, and a program that only stalls would be worse than a line it did
-        // not ask for.
+        // There is no subscriber. An unrequested line on standard error is better than a program
+        // that stalls without explanation.
         Err(error @ HookError::NotLinked { .. }) => eprintln!("fiber-runtime: {error}"),
-        // A process without descriptors to spare learns of that elsewhere.
+        // If the test has failed for lack of descriptors, the program learns of that from its own
+        // calls.
         Ok(()) | Err(HookError::NotTested { .. } | HookError::NotBuilt) => {}
     });
 }

@@ -1,5 +1,6 @@
-//! One-shot events on descriptors. Each is a fiber that waits; the one that takes the entry out of
-//! the table, the fiber when the descriptor is ready or a caller that cancels, owns the callback.
+//! One-shot events on descriptors. Each event is a fiber that waits. Whoever takes the event's
+//! entry out of the table owns its callback. That is the fiber when the descriptor is ready, or a
+//! caller that cancels the event.
 
 use std::collections::hash_map::Entry as Slot;
 use std::fmt;
@@ -20,9 +21,9 @@ use crate::sync::oneshot;
 /// The operations that a descriptor is ready for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// Bytes, a connection, the end of the stream, or an error to collect.
+    /// The descriptor has bytes, a new connection, the end of its stream, or an error.
     Read,
-    /// Room for bytes, the end of a connect, or an error to collect.
+    /// The descriptor has room for bytes, has finished connecting, or has an error.
     Write,
 }
 
@@ -33,7 +34,7 @@ pub(super) enum Target {
 }
 
 impl Target {
-    /// On a fiber of the event's own.
+    /// Fires the event on the fiber that has waited for it.
     fn fire(self) {
         match self {
             Self::Callback(callback) => callback(),
@@ -41,7 +42,7 @@ impl Target {
         }
     }
 
-    /// From wherever.
+    /// Fires the event from any other fiber or thread.
     pub(super) fn fire_from_outside(self, runtime: &Handle) {
         match self {
             Self::Callback(callback) => drop(runtime.spawn(callback)),
@@ -115,8 +116,8 @@ impl Events {
     /// Takes an event out and ends its fiber.
     pub(super) fn remove(&self, fd: RawFd, event: Event) -> Option<Target> {
         let entry = self.0.lock(|table| table.entries.remove(&(fd, event)))?;
-        // It waits, or is about to find that there is nothing to fire: no code of the user's is
-        // cancelled.
+        // The fiber is waiting, or is about to find that there is nothing to fire. So no code of
+        // the user is cancelled.
         entry.waits.cancel();
         Some(entry.target)
     }
@@ -133,8 +134,8 @@ impl Events {
     }
 }
 
-/// Waits until the descriptor is ready, has failed or is closed: each is for the callback to find
-/// out.
+/// Waits until the descriptor is ready, has failed or is closed. The callback finds out which has
+/// happened.
 fn wait(fd: RawFd, event: Event) {
     let interest = match event {
         Event::Read => Interest::Read,

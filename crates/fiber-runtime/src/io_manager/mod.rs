@@ -55,7 +55,7 @@ pub struct IoManager {
 /// The managers of the process, for [`IoHandle::try_current`].
 static MANAGERS: Spin<Vec<IoHandle>> = Spin::new(Vec::new());
 
-/// A manager's place in the list, which its end takes out.
+/// Keeps a manager in the list of managers until it is dropped.
 #[derive(Debug)]
 struct Listed(Arc<Events>);
 
@@ -97,22 +97,7 @@ impl From<Runtime> for IoManager {
 }
 
 impl IoManager {
-    /// Starts `threads` workers, as [`Builder::build`](crate::Builder::build) does. With
-    /// `use_caller` the calling thread is one of them: it works whenever it waits in
-    /// [`Runtime::block_on`] or [`IoManager::stop`].
-    ///
-    /// # Errors
-    /// The system gives no more threads or descriptors.
-    #[deprecated(
-        since = "0.3.0",
-        note = "hides a safety condition: use `IoManager::from` with the unsafe `Builder::start`"
-    )]
-    pub fn new(threads: usize, use_caller: bool, name: &str) -> io::Result<Self> {
-        #[expect(deprecated, reason = "deprecated itself")]
-        Runtime::builder().workers(threads).use_caller(use_caller).name(name).build().map(Self::from)
-    }
-
-    /// The runtime below.
+    /// Returns the manager's runtime.
     pub fn runtime(&self) -> &Runtime {
         &self.runtime
     }
@@ -142,16 +127,16 @@ impl std::ops::Deref for IoManager {
 }
 
 impl IoHandle {
-    /// The manager whose fiber calls.
+    /// Returns the manager of the calling fiber.
     ///
     /// # Panics
-    /// Outside the fibers of a manager.
+    /// Panics outside the fibers of a manager.
     #[track_caller]
     pub fn current() -> IoHandle {
         Self::try_current().expect("IoHandle::current() is called in a fiber of an IoManager")
     }
 
-    /// The manager whose fiber calls, if the caller is in one.
+    /// Returns the manager of the calling fiber, if the caller is in one.
     pub fn try_current() -> Option<IoHandle> {
         let runtime = Handle::try_current()?;
         MANAGERS.lock(|managers| managers.iter().find(|manager| manager.runtime.is_of(&runtime)).cloned())
@@ -170,7 +155,7 @@ impl IoHandle {
     /// Runs `task` as a fiber of this worker.
     ///
     /// # Panics
-    /// If there is no such worker.
+    /// Panics if there is no such worker.
     pub fn schedule_on(&self, worker: usize, task: impl FnOnce() + Send + 'static) {
         drop(self.runtime.spawn_on(worker, task));
     }
@@ -179,7 +164,7 @@ impl IoHandle {
     /// closed).
     ///
     /// # Errors
-    /// `ErrorKind::AlreadyExists` if the descriptor has this event already,
+    /// Fails with `ErrorKind::AlreadyExists` if the descriptor has this event already,
     /// `ErrorKind::InvalidInput` if it is negative.
     pub fn add_event(
         &self,
@@ -195,20 +180,20 @@ impl IoHandle {
     /// lost.
     ///
     /// # Errors
-    /// As [`IoHandle::add_event`].
+    /// Fails as [`IoHandle::add_event`] does.
     ///
     /// # Panics
-    /// Outside a fiber.
+    /// Panics outside a fiber.
     pub fn add_event_for_fiber(&self, fd: RawFd, event: Event) -> io::Result<()> {
         self.events.add(&self.runtime, fd, event, Target::Fiber(crate::engine::fiber::current()))
     }
 
-    /// Forgets an event without firing it. False if there is none.
+    /// Forgets an event without firing it. Returns false if there is none.
     pub fn del_event(&self, fd: RawFd, event: Event) -> bool {
         self.events.remove(fd, event).is_some()
     }
 
-    /// Fires an event now. False if there is none.
+    /// Fires an event now. Returns false if there is none.
     pub fn cancel_event(&self, fd: RawFd, event: Event) -> bool {
         let target = self.events.remove(fd, event);
         let found = target.is_some();
@@ -218,7 +203,7 @@ impl IoHandle {
         found
     }
 
-    /// Fires both events of a descriptor now. False if there is none.
+    /// Fires both events of a descriptor now. Returns false if there is none.
     pub fn cancel_all(&self, fd: RawFd) -> bool {
         let read = self.cancel_event(fd, Event::Read);
         let write = self.cancel_event(fd, Event::Write);
@@ -242,7 +227,7 @@ impl IoHandle {
         self.timers.add(&self.runtime, delay, recurring, callback)
     }
 
-    /// As [`IoHandle::add_timer`] with `recurring`.
+    /// Works as [`IoHandle::add_timer`] with `recurring`.
     pub fn add_recurring_timer(&self, delay: Duration, callback: impl FnMut() + Send + 'static) -> Timer {
         self.add_timer(delay, true, callback)
     }
@@ -257,7 +242,7 @@ impl IoHandle {
         self.next_timer().is_some()
     }
 
-    /// As [`IoHandle::add_timer`], as long as `condition` is alive when the time has come.
+    /// Works as [`IoHandle::add_timer`], as long as `condition` is alive when the time has come.
     pub fn add_condition_timer<T: Send + Sync + 'static>(
         &self,
         delay: Duration,

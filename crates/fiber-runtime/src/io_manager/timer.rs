@@ -31,19 +31,19 @@ struct State {
 }
 
 impl Timer {
-    /// Ends the timer. False if it had ended already. A callback that runs at this moment runs to
-    /// its end.
+    /// Ends the timer. Returns false if it had ended already. A callback that runs at this moment
+    /// runs to its end.
     pub fn cancel(&self) -> bool {
         self.shared.change(|state| state.due = None)
     }
 
-    /// Starts the delay over. False if the timer has ended.
+    /// Starts the delay over. Returns false if the timer has ended.
     pub fn refresh(&self) -> bool {
         self.shared.change(|state| state.due = Some(after(state.delay)))
     }
 
-    /// Sets another delay: with `from_now` it begins now, else where the present one began. False
-    /// if the timer has ended.
+    /// Sets another delay: with `from_now` it begins now, else where the present one began. Returns
+    /// false if the timer has ended.
     pub fn reset(&self, delay: Duration, from_now: bool) -> bool {
         let delay = delay.min(LONGEST);
         self.shared.change(|state| {
@@ -78,7 +78,8 @@ impl Shared {
         alive
     }
 
-    /// The fiber's side: fires whenever the time has come, until there is none.
+    /// Runs on the timer's fiber. Calls `callback` whenever the timer is due, until the timer has
+    /// ended.
     fn run(&self, mut callback: impl FnMut()) {
         while let Some(due) = self.state.lock(|state| state.due) {
             if due > time::now() {
@@ -86,7 +87,7 @@ impl Shared {
                 continue;
             }
             let fire = self.state.lock(|state| {
-                // Changed or cancelled since it was looked at.
+                // The timer has been changed or cancelled since `due` was read.
                 if state.due != Some(due) {
                     return false;
                 }
@@ -115,8 +116,8 @@ pub(super) struct Timers(Spin<List>);
 #[derive(Default)]
 struct List {
     timers: Vec<Timer>,
-    /// How long the list may grow before those that have ended are taken out, so that adding one
-    /// costs little.
+    /// The length of the list at which ended timers are removed. Removing them in batches keeps
+    /// adding a timer cheap.
     sweep_at: usize,
 }
 
@@ -146,7 +147,7 @@ impl Timers {
         let shared = Arc::clone(&timer.shared);
         let fiber = spawn_named(runtime, "timer", move || {
             shared.run(callback);
-            // The handle may outlive the fiber; the fiber's name for itself need not.
+            // The timer's handle may outlive the fiber, and need not keep a reference to it.
             drop(shared.state.lock(|state| state.waits.take()));
         });
         timer.shared.state.lock(|state| {
@@ -154,7 +155,7 @@ impl Timers {
                 state.waits = Some(fiber.clone());
             }
         });
-        // It may have been changed before its fiber was known.
+        // The timer may have been changed before its fiber was known, so the fiber checks it again.
         fiber.unpark();
         self.0.lock(|list| list.push(timer.clone()));
         timer

@@ -1,7 +1,7 @@
 //! A server's accept loop: each connection becomes a fiber on the worker that has least to do.
 //!
-//! A fiber stays on its worker for life, and so does a connection; what is left to decide is where
-//! it begins. One fiber accepts, and hands each connection to the least loaded worker
+//! A fiber stays on its worker for life, and so does a connection; so only its first worker can be
+//! chosen. One fiber accepts, and hands each connection to the least loaded worker
 //! ([`crate::FiberBuilder::balanced`]). That shares long-lived connections evenly, where
 //! `SO_REUSEPORT` would share them by a hash of their addresses.
 
@@ -23,10 +23,10 @@ const DEFAULT_MAX_CONNECTIONS: usize = 100_000;
 /// The percentage of [`stacks`] that connections leave to the other fibers of the program.
 const STACK_RESERVE: u8 = 4;
 
-/// The first pause when the system has no more to give; each that follows without a success is
-/// twice as long.
+/// The first pause when the system is short of descriptors or memory. Each further pause without a
+/// success is twice as long.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
-/// The longest pause: how late a shortage's end is noticed at worst.
+/// The longest pause. The acceptor notices the end of a shortage at most this late.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// Types that accept connections: [`TcpListener`] and [`UnixListener`].
@@ -44,7 +44,7 @@ mod sealed {
         /// Waits for a connection.
         ///
         /// # Errors
-        /// As the listener's own `accept`.
+        /// Fails as the listener's own `accept` does.
         fn next(&self) -> std::io::Result<Self::Connection>;
     }
 }
@@ -125,11 +125,11 @@ impl<L: Listener> Acceptor<L> {
     /// wait while few [`stacks`] are left.
     ///
     /// # Errors
-    /// The calling fiber was cancelled, the listener's deadline has passed, or its descriptor was
-    /// closed behind its back.
+    /// Fails if the calling fiber is cancelled, if the listener's deadline has passed, or if other
+    /// code has closed its descriptor.
     ///
     /// # Panics
-    /// Outside a fiber.
+    /// Panics outside a fiber.
     pub fn serve(self, handler: impl Fn(L::Connection) + Send + Sync + 'static) -> io::Result<()> {
         let handler = Arc::new(handler);
         let limit = Arc::new(Semaphore::new(self.max_connections));
@@ -172,13 +172,14 @@ impl<L: Listener> Acceptor<L> {
 /// The cause of an error of `accept`.
 #[derive(Debug, PartialEq, Eq)]
 enum ErrorCause {
-    /// The connection that was to be accepted, or its network; the next one is not to blame.
+    /// The error concerns the connection that was to be accepted, or its network. The next
+    /// connection may succeed.
     Connection,
-    /// The process or the system has no more to give at the moment.
+    /// The process or the system is short of descriptors or memory at the moment.
     Shortage,
     /// The listener was shut down.
     ShutDown,
-    /// Anything else will happen again.
+    /// The error concerns the listener, and would happen again.
     Listener,
 }
 

@@ -7,13 +7,13 @@ use super::dns::look_up;
 
 /// Types that can be turned into socket addresses: those of [`std::net::ToSocketAddrs`].
 ///
-/// Names are looked up on the blocking pool ([`super::lookup`]): a lookup takes as long as the name
-/// server likes, and would hold up every fiber of the worker. Numeric addresses need no lookup.
+/// Names are looked up on the blocking pool ([`super::lookup`]): a lookup lasts until the name
+/// server answers, and would hold up every fiber of the worker. Numeric addresses need no lookup.
 pub trait ToSocketAddrs {
     /// The addresses, in the order in which they should be tried.
     ///
     /// # Errors
-    /// The text is not an address, or the lookup failed.
+    /// Fails if the text is not an address, or the lookup failed.
     fn to_socket_addrs(&self) -> io::Result<Vec<SocketAddr>>;
 }
 
@@ -75,7 +75,8 @@ impl ToSocketAddrs for (String, u16) {
     }
 }
 
-/// Calls `attempt` with one address after the other until one succeeds; the last error counts.
+/// Calls `attempt` with one address after the other until one succeeds. If none does, returns the
+/// last error.
 pub(super) fn first_that_works<T>(
     addresses: impl ToSocketAddrs,
     mut attempt: impl FnMut(&SocketAddr) -> io::Result<T>,

@@ -19,7 +19,8 @@ use super::simulated;
 use crate::engine::reactor::several;
 use crate::time;
 
-/// How long an attempt may be alone (RFC 8305, section 5: the Connection Attempt Delay).
+/// How long an attempt runs before the next one begins (the Connection Attempt Delay of RFC 8305,
+/// section 5).
 const STAGGER: Duration = Duration::from_millis(250);
 
 /// Why none of several addresses could be connected to. Inside the [`io::Error`] of a connect,
@@ -38,7 +39,7 @@ impl ConnectError {
     fn into_io_error(mut self) -> io::Error {
         match self.attempts.len() {
             0 => io::Error::new(io::ErrorKind::InvalidInput, "the name stands for no address"),
-            // The kernel's own error says more.
+            // With a single attempt, the kernel's own error is more useful.
             1 => self.attempts.swap_remove(0).1,
             count => io::Error::new(self.attempts[count - 1].1.kind(), self),
         }
@@ -90,14 +91,15 @@ pub(super) fn first_to_answer(addresses: Vec<SocketAddr>, deadline: Option<Insta
             Some(deadline) => Some(deadline.min(next_start)),
         };
         let has_ended = wait_for_any(&begun, until)?;
-        // From the end, so that taking one out leaves the places of those before it.
+        // The loop runs backwards, so that removing an attempt does not move those that are still
+        // to be checked.
         for position in (0..begun.len()).rev().filter(|&position| has_ended[position]) {
             let (address, endpoint) = begun.remove(position);
             match endpoint.take_error()? {
                 None => return finish(endpoint),
                 Some(error) => {
                     failed.attempts.push((address, error));
-                    // The next one need not wait for its time.
+                    // This attempt has failed, so the next one begins at once.
                     next_start = time::now();
                 }
             }

@@ -1,4 +1,4 @@
-//! Datagrams within the machine.
+//! `UnixDatagram` sends and receives datagrams within the machine.
 
 use std::io;
 use std::net::Shutdown;
@@ -22,7 +22,7 @@ impl UnixDatagram {
     /// A socket at `path`, which must not exist.
     ///
     /// # Errors
-    /// The path exists, is too long, or cannot be created.
+    /// Fails if the path exists, is too long, or cannot be created.
     pub fn bind(path: impl AsRef<Path>) -> io::Result<Self> {
         let socket = Self::unbound()?;
         socket.endpoint.socket().bind(&SockAddr::unix(path)?)?;
@@ -32,7 +32,7 @@ impl UnixDatagram {
     /// A socket without a path, to send with.
     ///
     /// # Errors
-    /// The process has too many descriptors open.
+    /// Fails if the process has too many descriptors open.
     pub fn unbound() -> io::Result<Self> {
         super::simulated::refuse("Unix")?;
         Socket::new(Domain::UNIX, Type::DGRAM, None).map(|socket| Self::new(Endpoint::new(socket)))
@@ -41,13 +41,13 @@ impl UnixDatagram {
     /// Two connected sockets.
     ///
     /// # Errors
-    /// The process has too many descriptors open.
+    /// Fails if the process has too many descriptors open.
     pub fn pair() -> io::Result<(Self, Self)> {
         let (one, other) = Socket::pair(Domain::UNIX, Type::DGRAM, None)?;
         Ok((Self::new(Endpoint::new(one)), Self::new(Endpoint::new(other))))
     }
 
-    /// Takes over a socket of `std`. Its own timeouts do not count here.
+    /// Takes over a socket of `std`. Timeouts that were set on it have no effect here.
     pub fn from_std(socket: std::os::unix::net::UnixDatagram) -> Self {
         Self::new(Endpoint::new(OwnedFd::from(socket)))
     }
@@ -59,7 +59,7 @@ impl UnixDatagram {
     /// Fixes the peer: `send` goes to it, and only its datagrams are received.
     ///
     /// # Errors
-    /// There is no receiver.
+    /// Fails if there is no receiver.
     pub fn connect(&self, path: impl AsRef<Path>) -> io::Result<()> {
         // Connecting a datagram socket only writes down the address; it does not wait.
         self.endpoint.socket().connect(&SockAddr::unix(path)?)
@@ -68,7 +68,8 @@ impl UnixDatagram {
     /// Sends one datagram to the socket at `path`.
     ///
     /// # Errors
-    /// There is no receiver, or the datagram is too long; `ErrorKind::TimedOut` at the deadline.
+    /// Fails if there is no receiver, or the datagram is too long; `ErrorKind::TimedOut` at the
+    /// deadline.
     pub fn send_to(&self, datagram: &[u8], path: impl AsRef<Path>) -> io::Result<usize> {
         self.endpoint.send_to(datagram, &SockAddr::unix(path)?)
     }
@@ -76,7 +77,7 @@ impl UnixDatagram {
     /// Sends one datagram to the connected peer.
     ///
     /// # Errors
-    /// As [`UnixDatagram::send_to`], or the socket is not connected.
+    /// Fails as [`UnixDatagram::send_to`] does, or if the socket is not connected.
     pub fn send(&self, datagram: &[u8]) -> io::Result<usize> {
         self.endpoint.send(datagram)
     }
@@ -85,7 +86,7 @@ impl UnixDatagram {
     /// buffer is lost.
     ///
     /// # Errors
-    /// `ErrorKind::TimedOut` at the deadline.
+    /// Fails with `ErrorKind::TimedOut` at the deadline.
     pub fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, Option<PathBuf>)> {
         let (length, address) = self.endpoint.recv_from(buffer, 0)?;
         Ok((length, address.as_pathname().map(Path::to_path_buf)))
@@ -94,15 +95,15 @@ impl UnixDatagram {
     /// Receives one datagram; what does not fit in the buffer is lost.
     ///
     /// # Errors
-    /// As [`UnixDatagram::recv_from`].
+    /// Fails as [`UnixDatagram::recv_from`] does.
     pub fn recv(&self, buffer: &mut [u8]) -> io::Result<usize> {
         self.endpoint.recv(buffer, 0)
     }
 
-    /// As [`UnixDatagram::recv`], without taking the datagram.
+    /// Works as [`UnixDatagram::recv`], without taking the datagram.
     ///
     /// # Errors
-    /// As [`UnixDatagram::recv_from`].
+    /// Fails as [`UnixDatagram::recv_from`] does.
     pub fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
         self.endpoint.recv(buffer, libc::MSG_PEEK)
     }
@@ -110,7 +111,7 @@ impl UnixDatagram {
     /// The path, if the socket has one.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn local_path(&self) -> io::Result<Option<PathBuf>> {
         Ok(self.endpoint.socket().local_addr()?.as_pathname().map(Path::to_path_buf))
     }
@@ -118,7 +119,7 @@ impl UnixDatagram {
     /// Another handle on the same socket, with the same limits.
     ///
     /// # Errors
-    /// None; the signature is that of `std`.
+    /// Never fails. It returns a `Result` only to match `std`.
     pub fn try_clone(&self) -> io::Result<Self> {
         Ok(Self { endpoint: Arc::clone(&self.endpoint) })
     }
@@ -126,7 +127,7 @@ impl UnixDatagram {
     /// Ends one direction or both, for all handles. Fibers that wait in that direction wake.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         self.endpoint.shutdown(how)
     }

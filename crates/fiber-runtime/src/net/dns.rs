@@ -1,5 +1,5 @@
-//! Names to addresses. `getaddrinfo` takes as long as the name server likes and cannot be
-//! interrupted, so it runs on the blocking pool, under a fiber of its own, so the calling fiber may
+//! Resolves names to addresses. `getaddrinfo` lasts until the name server answers, and cannot be
+//! interrupted. So it runs on the blocking pool for a fiber of its own, and the calling fiber may
 //! stop waiting. Callers share the lookups of a name: see [`crate::engine::lookups`].
 
 use std::io;
@@ -20,24 +20,25 @@ use crate::spawning::FiberBuilder;
 use crate::spin::Spin;
 use crate::time;
 
-/// The addresses of `host`, each with `port`, in the order in which they should be tried. The
-/// system's resolver is asked on the blocking pool; in a plain thread, here.
+/// Returns the addresses of `host`, each with `port`, in the order in which they should be tried. A
+/// fiber asks the system's resolver on the blocking pool, and a plain thread asks it directly.
 ///
 /// The fibers of a runtime share one lookup of a name at a time, and so do all plain threads. The
 /// answer of a lookup that took a second or more is reused for as long as it took.
 ///
 /// # Errors
-/// The name is not known, or the lookup failed. In a fiber whose deadline passes
+/// Fails if the name is not known, or the lookup failed. In a fiber whose deadline passes
 /// ([`crate::with_deadline`]) or that is cancelled this ends early; the lookup itself goes on in
 /// the pool, and its answer serves the next caller within a minute.
 pub fn lookup(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     super::ToSocketAddrs::to_socket_addrs(&(host, port))
 }
 
-/// As [`lookup`], until `deadline`; `None` is for ever.
+/// Works as [`lookup`], until `deadline`; `None` is for ever.
 ///
 /// # Errors
-/// As [`lookup`], and `ErrorKind::TimedOut` at the deadline (in a plain thread, after the lookup).
+/// Fails as [`lookup`] does, and with `ErrorKind::TimedOut` at the deadline (in a plain thread,
+/// after the lookup).
 pub fn lookup_until(host: &str, port: u16, deadline: Option<Instant>) -> io::Result<Vec<SocketAddr>> {
     bounded(deadline, || lookup(host, port))
 }
@@ -50,23 +51,23 @@ pub(super) fn bounded<T>(deadline: Option<Instant>, call: impl FnOnce() -> io::R
     }
 }
 
-/// Where the lookup finds its call and leaves its answer.
+/// The call of a lookup, and the place for its answer.
 struct Lookup<F, T> {
     /// The call, until it begins.
     find: Spin<Option<F>>,
-    /// `Some(None)`: there will be none.
+    /// The answer, once it is known. `Some(None)` means that there will be no answer.
     answer: Spin<Option<Option<T>>>,
     asker: Waiter,
 }
 
-/// The lookup's answering to answer, also when it is cancelled.
+/// Ensures that the waiting fiber is told of the lookup's end, also if the lookup is cancelled.
 struct Answering<F, T>(Arc<Lookup<F, T>>);
 
 impl<F: FnOnce() -> T, T> Answering<F, T> {
-    /// Makes the call, on a thread of the blocking pool, unless the asker has left: calls that wait
-    /// for a silent name server would fill the queue.
+    /// Makes the call on a thread of the blocking pool, unless the fiber that asked has stopped
+    /// waiting. Such calls to a silent name server would otherwise fill the queue.
     fn answer(&self) {
-        // The asker has the other reference.
+        // The fiber that asked holds the other reference.
         let is_awaited = Arc::strong_count(&self.0) > 1;
         if is_awaited && let Some(find) = self.0.find.lock(Option::take) {
             let answer = find();
@@ -157,7 +158,7 @@ where
 /// lookup goes on if it has begun, and the result of `find` is dropped.
 ///
 /// # Errors
-/// Why the fiber has left: `ECANCELED` or `TimedOut`.
+/// Fails with `ECANCELED` or `TimedOut` if the fiber has stopped waiting.
 pub(crate) fn leave_if_late<T: Send + 'static>(find: impl FnOnce() -> T + Send + 'static) -> Result<T, Stop> {
     let lookup = Lookup { find: Spin::new(Some(find)), answer: Spin::new(None), asker: Waiter::current() };
     let lookup = Arc::new(lookup);

@@ -24,10 +24,10 @@ pub(crate) const MAX_BUFFERS: usize = 1024;
 #[derive(Debug)]
 pub(crate) struct Endpoint {
     socket: Backing,
-    /// The socket's receiving direction was shut down. The kernel's own answer for a Unix listener
-    /// is "would block".
+    /// Set when the socket's receiving direction was shut down. The kernel does not report that for
+    /// a Unix listener, whose `accept` still says "would block".
     shut_down: AtomicBool,
-    /// Calls fail where they would have to wait.
+    /// Set if calls should fail instead of waiting.
     never_waits: AtomicBool,
     pub(crate) read_limit: Limit,
     pub(crate) write_limit: Limit,
@@ -43,7 +43,8 @@ enum Backing {
 #[derive(Debug, Default)]
 pub(crate) struct Limit {
     times: Spin<(Option<Duration>, Option<Instant>)>,
-    /// Saves a socket without either the lock. Relaxed: it changes under the lock.
+    /// Whether a timeout or a deadline is set. A socket with neither need not take the lock.
+    /// Relaxed: the flag changes only under the lock.
     is_set: AtomicBool,
 }
 
@@ -81,7 +82,8 @@ impl Limit {
         self.times.lock(|limit| limit.1)
     }
 
-    /// The deadline of a call that begins now. A timeout too long for the clock is none.
+    /// Returns the deadline of a call that begins now. A timeout that is too long for the clock
+    /// never expires.
     #[inline]
     pub(crate) fn of_this_call(&self) -> Option<Instant> {
         if self.is_set.load(Ordering::Relaxed) { self.earliest() } else { None }
@@ -139,8 +141,8 @@ impl Endpoint {
         self.set_nonblocking(false)
     }
 
-    /// A new stream socket that listens on `address`. It is non-blocking: `accept4` has no flag for
-    /// it.
+    /// Returns a new stream socket that listens on `address`. The socket is non-blocking, because
+    /// `accept4` has no flag for not waiting.
     pub(crate) fn listen(address: &SockAddr, backlog: c_int) -> io::Result<Self> {
         let endpoint = Self::stream(address.domain())?;
         if address.domain() != Domain::UNIX {
@@ -202,8 +204,8 @@ impl Endpoint {
     }
 
     pub(crate) fn set_never_waits(&self, never: bool) {
-        // Relaxed: it concerns calls that begin after it, and those of other threads are ordered by
-        // other means.
+        // Relaxed: the flag applies to later calls, and the program itself must order the calls of
+        // other threads.
         self.never_waits.store(never, Ordering::Relaxed);
     }
 
@@ -237,13 +239,14 @@ impl Endpoint {
         // the call.
         let received =
             unsafe { op::recvfrom(self.fd(), raw, flags, (ptr::null_mut(), ptr::null_mut()), find_deadline) };
-        // After a wait, the reply and the next receive would each miss the cache.
+        // The socket's state is prefetched, because after a wait, the reply and the next receive
+        // would each miss the cache.
         cache::prefetch(self);
         native(received)
     }
 
-    /// Receives up to `max` bytes behind the end of `buffer`, whose memory need not be written
-    /// before, and what comes after them into `rest`.
+    /// Appends up to `max` received bytes to `buffer`, whose spare memory need not be initialised.
+    /// Further bytes go into `rest`.
     pub(crate) fn recv_append(&self, buffer: &mut Vec<u8>, max: usize, rest: &mut [u8]) -> io::Result<usize> {
         buffer.reserve(max);
         if let Some(socket) = self.simulated() {
@@ -259,7 +262,8 @@ impl Endpoint {
         // through the call, in which the kernel only writes to them.
         let received = native(unsafe {
             if rest.is_empty() {
-                // The kernel need not copy a header and a list of buffers.
+                // With a single buffer, `recvfrom` saves the kernel copying a header and a list of
+                // buffers.
                 let no_address = (ptr::null_mut(), ptr::null_mut());
                 op::recvfrom(self.fd(), (parts[0].iov_base, max), 0, no_address, find_deadline)
             } else {
@@ -322,7 +326,7 @@ impl Endpoint {
         self.send_buffers(buffers, || self.find_deadline(&self.write_limit))
     }
 
-    /// As [`send_vectored`](Self::send_vectored), without waiting.
+    /// Works as [`send_vectored`](Self::send_vectored), without waiting.
     pub(crate) fn try_send_vectored(&self, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
         self.send_buffers(buffers, || Err(Stop::Errno(libc::EAGAIN)))
     }
@@ -392,15 +396,16 @@ impl AsFd for Endpoint {
 
 impl Drop for Endpoint {
     fn drop(&mut self) {
-        // Before the descriptor is closed, after which its number may be another file's.
+        // The reactor is told before the descriptor is closed, because afterwards its number may
+        // belong to another file.
         if let Backing::Kernel(fd) = &self.socket {
             reactor::closing(fd.as_raw_fd());
         }
     }
 }
 
-/// The outcome as the native API reports it. Unwinds a cancelled fiber that was notified before
-/// ([`crate::Cancelled`]).
+/// Converts an outcome into the result of the native API. Unwinds a cancelled fiber that has
+/// already got [`crate::Cancelled`] once.
 pub(crate) fn native<T>(outcome: Result<T, Stop>) -> io::Result<T> {
     outcome.map_err(io::Error::from)
 }

@@ -1,12 +1,13 @@
 //! Methods and traits that all stream types have.
 
-/// `Read` for a type with a field `endpoint`, and for shared references to it.
+/// Implements `Read` for a type with a field `endpoint`, and for shared references to it.
 macro_rules! impl_read {
     ($stream:ty) => {
         impl std::io::Read for &$stream {
             #[inline]
             fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-                // The kernel would wait for a byte to put nowhere.
+                // A read into an empty buffer returns at once. The kernel would wait for a byte
+                // first.
                 if buffer.is_empty() {
                     return Ok(0);
                 }
@@ -31,7 +32,7 @@ macro_rules! impl_read {
     };
 }
 
-/// `Write` for a type with a field `endpoint`, and for shared references to it.
+/// Implements `Write` for a type with a field `endpoint`, and for shared references to it.
 macro_rules! impl_write {
     ($stream:ty) => {
         impl std::io::Write for &$stream {
@@ -66,14 +67,14 @@ macro_rules! impl_write {
     };
 }
 
-/// The limits of reading.
+/// Defines the methods for the timeout and the deadline of reads.
 macro_rules! impl_read_limit {
     () => {
-        /// How long each receiving call may wait; `None` is for ever. Ends in
-        /// `ErrorKind::TimedOut`.
+        /// Sets how long each receiving call may wait before it fails with `ErrorKind::TimedOut`.
+        /// `None` is for ever.
         ///
         /// # Errors
-        /// A timeout of zero.
+        /// Fails for a timeout of zero.
         pub fn set_read_timeout(&self, timeout: Option<std::time::Duration>) -> std::io::Result<()> {
             self.endpoint.read_limit.set_timeout(timeout)
         }
@@ -83,7 +84,8 @@ macro_rules! impl_read_limit {
             self.endpoint.read_limit.timeout()
         }
 
-        /// Until when receiving calls may wait, all together. Ends in `ErrorKind::TimedOut`.
+        /// Sets a deadline for all receiving calls, after which a call that waits fails with
+        /// `ErrorKind::TimedOut`.
         #[inline]
         pub fn set_read_deadline(&self, deadline: Option<std::time::Instant>) {
             self.endpoint.read_limit.set_deadline(deadline);
@@ -96,13 +98,14 @@ macro_rules! impl_read_limit {
     };
 }
 
-/// The limits of writing.
+/// Defines the methods for the timeout and the deadline of writes.
 macro_rules! impl_write_limit {
     () => {
-        /// How long each sending call may wait; `None` is for ever. Ends in `ErrorKind::TimedOut`.
+        /// Sets how long each sending call may wait before it fails with `ErrorKind::TimedOut`.
+        /// `None` is for ever.
         ///
         /// # Errors
-        /// A timeout of zero.
+        /// Fails for a timeout of zero.
         pub fn set_write_timeout(&self, timeout: Option<std::time::Duration>) -> std::io::Result<()> {
             self.endpoint.write_limit.set_timeout(timeout)
         }
@@ -112,7 +115,8 @@ macro_rules! impl_write_limit {
             self.endpoint.write_limit.timeout()
         }
 
-        /// Until when sending calls may wait, all together. Ends in `ErrorKind::TimedOut`.
+        /// Sets a deadline for all sending calls, after which a call that waits fails with
+        /// `ErrorKind::TimedOut`.
         pub fn set_write_deadline(&self, deadline: Option<std::time::Instant>) {
             self.endpoint.write_limit.set_deadline(deadline);
         }
@@ -124,15 +128,15 @@ macro_rules! impl_write_limit {
     };
 }
 
-/// Whether calls wait at all.
+/// Defines `set_nonblocking` for a type with a field `endpoint`.
 macro_rules! impl_nonblocking {
     () => {
-        /// Whether calls fail with `ErrorKind::WouldBlock` where they would have to wait, for all
-        /// handles on the socket. It concerns the calls of this type; for those of others that use
-        /// the descriptor, set `O_NONBLOCK` by `socket2::SockRef::from(&socket)`.
+        /// Sets whether calls fail with `ErrorKind::WouldBlock` instead of waiting, for all handles
+        /// on the socket. This affects only the calls of this type. For other code that uses the
+        /// descriptor, set `O_NONBLOCK` through `socket2::SockRef::from(&socket)`.
         ///
         /// # Errors
-        /// None; the signature is that of `std::net`.
+        /// Never fails. It returns a `Result` only to match `std::net`.
         pub fn set_nonblocking(&self, nonblocking: bool) -> std::io::Result<()> {
             self.endpoint.set_never_waits(nonblocking);
             Ok(())
@@ -143,42 +147,44 @@ macro_rules! impl_nonblocking {
 /// Socket options for a type with a field `endpoint`. `socket2::SockRef` has more of them.
 macro_rules! impl_socket_options {
     () => {
-        /// Bytes that wait to be sent (`SO_SNDBUF`); the kernel doubles it for its own needs.
+        /// Sets the size of the send buffer (`SO_SNDBUF`). The kernel doubles the value for its own
+        /// needs.
         ///
         /// # Errors
-        /// The kernel's, which a living socket does not have.
+        /// Returns the error of the system call, which is not expected for an open socket.
         pub fn set_send_buffer_size(&self, bytes: usize) -> std::io::Result<()> {
             self.endpoint.set_send_buffer_size(bytes)
         }
 
-        /// Bytes that wait to be sent, as the kernel counts them.
+        /// Returns the size of the send buffer, as the kernel counts it.
         ///
         /// # Errors
-        /// The kernel's, which a living socket does not have.
+        /// Returns the error of the system call, which is not expected for an open socket.
         pub fn send_buffer_size(&self) -> std::io::Result<usize> {
             self.endpoint.send_buffer_size()
         }
 
-        /// Bytes that wait to be received (`SO_RCVBUF`); the kernel doubles it for its own needs.
+        /// Sets the size of the receive buffer (`SO_RCVBUF`). The kernel doubles the value for its
+        /// own needs.
         ///
         /// # Errors
-        /// The kernel's, which a living socket does not have.
+        /// Returns the error of the system call, which is not expected for an open socket.
         pub fn set_recv_buffer_size(&self, bytes: usize) -> std::io::Result<()> {
             self.endpoint.set_recv_buffer_size(bytes)
         }
 
-        /// Bytes that wait to be received, as the kernel counts them.
+        /// Returns the size of the receive buffer, as the kernel counts it.
         ///
         /// # Errors
-        /// The kernel's, which a living socket does not have.
+        /// Returns the error of the system call, which is not expected for an open socket.
         pub fn recv_buffer_size(&self) -> std::io::Result<usize> {
             self.endpoint.recv_buffer_size()
         }
 
-        /// How many routers an IPv4 packet may pass (`IP_TTL`).
+        /// Sets how many routers an IPv4 packet may pass (`IP_TTL`).
         ///
         /// # Errors
-        /// Zero, more than 255, or not an IPv4 socket.
+        /// Fails for zero, for more than 255, and for a socket that is not IPv4.
         pub fn set_ttl(&self, ttl: u32) -> std::io::Result<()> {
             self.endpoint.set_ttl_v4(ttl)
         }
@@ -186,7 +192,7 @@ macro_rules! impl_socket_options {
         /// How many routers an IPv4 packet may pass.
         ///
         /// # Errors
-        /// Not an IPv4 socket.
+        /// Fails for a socket that is not IPv4.
         pub fn ttl(&self) -> std::io::Result<u32> {
             self.endpoint.ttl_v4()
         }
@@ -194,14 +200,14 @@ macro_rules! impl_socket_options {
         /// Takes the error that the socket holds (`SO_ERROR`).
         ///
         /// # Errors
-        /// The kernel's, which a living socket does not have.
+        /// Returns the error of the system call, which is not expected for an open socket.
         pub fn take_error(&self) -> std::io::Result<Option<std::io::Error>> {
             self.endpoint.take_error()
         }
     };
 }
 
-/// The descriptor of a type with a field `endpoint`.
+/// Implements the traits that give access to the descriptor of a type with a field `endpoint`.
 macro_rules! impl_fd {
     ($($socket:ty),*) => {$(
         impl std::os::fd::AsFd for $socket {

@@ -25,9 +25,9 @@
 //! would have had to wait; the next one unwinds the fiber.
 //!
 //! # Options
-//! The common ones have methods, those that must be set before connecting or listening on
-//! [`TcpSocket`]; every other is reached by `socket2::SockRef::from(&stream)`, because all types
-//! here are `AsFd`.
+//! The common options have methods. Those that must be set before connecting or listening are on
+//! [`TcpSocket`]. `socket2::SockRef::from(&stream)` reaches all others, because every type here is
+//! `AsFd`.
 //!
 //! # Handles
 //! `try_clone` and the halves of [`TcpStream::into_split`] share one descriptor and its limits; it

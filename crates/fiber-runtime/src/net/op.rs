@@ -34,7 +34,7 @@ pub(crate) fn drive(
     drive_from(false, fd, interest, find_deadline, attempt, |_| {})
 }
 
-/// As [`drive`] for a receive. Waits first if the socket is known to be empty. After success,
+/// Works as [`drive`] for a receive. Waits first if the socket is known to be empty. After success,
 /// `room` returns for how many bytes there was room. `attempt` gets `MSG_DONTWAIT`, or no flag
 /// where the call does not wait in any case.
 #[inline]
@@ -135,7 +135,8 @@ fn drive_from(
             Ok(result) => {
                 done(result);
                 park::operation_budget(|| match find_deadline.take() {
-                    // Rule R3: a signal handler writes, to a descriptor that does not block.
+                    // A write to a non-blocking descriptor does not yield, because the caller may
+                    // be a signal handler (rule R3 of the soundness rules).
                     Some(find_deadline) if matches!(interest, Interest::Write) => find_deadline().is_ok(),
                     Some(_) => true,
                     None => interest == Interest::Read || !matches!(limit, Some(Err(_))),
@@ -147,10 +148,10 @@ fn drive_from(
     }
 }
 
-/// `recvfrom(2)`.
+/// Calls `recvfrom(2)`, and waits where it would block.
 ///
 /// # Safety
-/// As for libc's `recvfrom`.
+/// The conditions of libc's `recvfrom` apply.
 pub(crate) unsafe fn recvfrom(
     fd: RawFd,
     (buffer, length): (*mut c_void, usize),
@@ -164,16 +165,16 @@ pub(crate) unsafe fn recvfrom(
         || length,
         find_deadline,
         |waiting| {
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller meets this function's conditions.
             unsafe { sys::recvfrom_raw(fd, buffer, length, flags | waiting, address, address_length) }
         },
     )
 }
 
-/// `sendto(2)`, which may send less than everything.
+/// Calls `sendto(2)`, and waits where it would block. It may send only a part of the bytes.
 ///
 /// # Safety
-/// As for libc's `sendto`.
+/// The conditions of libc's `sendto` apply.
 pub(crate) unsafe fn sendto(
     fd: RawFd,
     (buffer, length): (*const c_void, usize),
@@ -182,15 +183,15 @@ pub(crate) unsafe fn sendto(
     find_deadline: impl FindDeadline,
 ) -> Result<usize, Stop> {
     drive(fd, Interest::Write, find_deadline, || {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { sys::sendto_raw(fd, buffer, length, flags | libc::MSG_DONTWAIT, address, address_length) }
     })
 }
 
-/// `recvmsg(2)`.
+/// Calls `recvmsg(2)`, and waits where it would block.
 ///
 /// # Safety
-/// As for libc's `recvmsg`.
+/// The conditions of libc's `recvmsg` apply.
 pub(crate) unsafe fn recvmsg(
     fd: RawFd,
     message: *mut msghdr,
@@ -202,23 +203,23 @@ pub(crate) unsafe fn recvmsg(
         let buffers = unsafe { std::slice::from_raw_parts((*message).msg_iov, (*message).msg_iovlen) };
         buffers.iter().fold(0, |total: usize, buffer| total.saturating_add(buffer.iov_len))
     };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     receive(fd, flags, room, find_deadline, |waiting| unsafe {
         sys::recvmsg_raw(fd, message, flags | waiting)
     })
 }
 
-/// `sendmsg(2)`, which may send less than everything.
+/// Calls `sendmsg(2)`, and waits where it would block. It may send only a part of the bytes.
 ///
 /// # Safety
-/// As for libc's `sendmsg`.
+/// The conditions of libc's `sendmsg` apply.
 pub(crate) unsafe fn sendmsg(
     fd: RawFd,
     message: *const msghdr,
     flags: c_int,
     find_deadline: impl FindDeadline,
 ) -> Result<usize, Stop> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     drive(fd, Interest::Write, find_deadline, || unsafe {
         sys::sendmsg_raw(fd, message, flags | libc::MSG_DONTWAIT)
     })
@@ -279,7 +280,8 @@ pub(crate) fn connect(
     loop {
         match check(attempt()) {
             Ok(_) => return Ok(()),
-            // EALREADY: an earlier call began it, and a blocking one waits for its end as well.
+            // EALREADY means that an earlier call has begun the connect. A blocking call waits for
+            // its end, too.
             Err(Stop::Errno(errno @ (libc::EINPROGRESS | libc::EALREADY | libc::EINTR | libc::EAGAIN))) => {
                 if let Some(find_deadline) = find_deadline.take() {
                     deadline = find_deadline()?;
@@ -301,7 +303,8 @@ pub(crate) fn connect(
             wait(fd, Interest::Write, deadline)?;
         }
         match outcome() {
-            // Something else is to be collected from the socket's error queue.
+            // The socket was reported for another entry of its error queue, and the connect goes
+            // on.
             Err(Stop::Errno(libc::EALREADY | libc::EINPROGRESS)) => wait(fd, Interest::Write, deadline)?,
             outcome => return outcome,
         }

@@ -13,7 +13,8 @@ use crate::engine::network::Network;
 /// The times of keepalive that Linux takes, in seconds.
 const KEEPALIVE_SECONDS: std::ops::RangeInclusive<u64> = 1..=32_767;
 
-/// Each row has the field of a simulated socket, and the setter and getter of `socket2`.
+/// Defines the accessors of options. Each row has the field of a simulated socket, and the setter
+/// and the getter of `socket2`.
 macro_rules! options {
     ($($field:ident: $value:ty => $set:ident $(, $get:ident)?;)*) => {$(
         pub(super) fn $set(&self, value: $value) -> io::Result<()> {

@@ -217,7 +217,8 @@ impl fmt::Debug for SimSocket {
 /// Waits for the end of one of several connects, at most `until`. Returns which have ended.
 pub(super) fn wait_for_connects(sockets: &[&SimSocket], until: Option<Instant>) -> io::Result<Vec<bool>> {
     if !sockets.iter().any(|socket| socket.is_ready(Interest::Write)) {
-        // `until` is no error; all other reasons are those of `stop_of_call`.
+        // Reaching `until` is no error. `stop_of_call` reports every other reason for which the
+        // wait may end.
         let _ = wait(sockets, Interest::Write, "simulated connect", until);
     }
     group::unwind_if_process_ended();

@@ -1,4 +1,4 @@
-//! Datagrams.
+//! `UdpSocket` sends and receives datagrams.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -18,10 +18,10 @@ pub struct UdpSocket {
 }
 
 impl UdpSocket {
-    /// A socket on the first of the addresses that can be had. Port 0 is any free port.
+    /// Returns a socket on the first of the addresses that can be bound. Port 0 is any free port.
     ///
     /// # Errors
-    /// The last address's error if none can be had.
+    /// Returns the error of the last address if none can be bound.
     pub fn bind(addresses: impl ToSocketAddrs) -> io::Result<Self> {
         super::simulated::refuse("UDP")?;
         first_that_works(addresses, |address| {
@@ -31,7 +31,7 @@ impl UdpSocket {
         })
     }
 
-    /// Takes over a socket of `std::net`. Its own timeouts do not count here.
+    /// Takes over a socket of `std::net`. Timeouts that were set on it have no effect here.
     pub fn from_std(socket: std::net::UdpSocket) -> Self {
         Self { endpoint: Arc::new(Endpoint::new(OwnedFd::from(socket))) }
     }
@@ -39,7 +39,7 @@ impl UdpSocket {
     /// Fixes the peer: `send` goes to it, and only its datagrams are received.
     ///
     /// # Errors
-    /// The last address's error if none will do.
+    /// Returns the error of the last address if the socket can be connected to none.
     pub fn connect(&self, addresses: impl ToSocketAddrs) -> io::Result<()> {
         // Connecting a datagram socket only writes down the address; it does not wait.
         first_that_works(addresses, |address| self.endpoint.socket().connect(&SockAddr::from(*address)))
@@ -48,7 +48,7 @@ impl UdpSocket {
     /// Sends one datagram to `address`.
     ///
     /// # Errors
-    /// The datagram is too long, or an earlier one was refused by the peer.
+    /// Fails if the datagram is too long, or an earlier one was refused by the peer.
     pub fn send_to(&self, datagram: &[u8], address: impl ToSocketAddrs) -> io::Result<usize> {
         let address = address.to_socket_addrs()?.first().copied().ok_or(io::ErrorKind::InvalidInput)?;
         self.endpoint.send_to(datagram, &SockAddr::from(address))
@@ -57,15 +57,16 @@ impl UdpSocket {
     /// Receives one datagram; what does not fit in the buffer is lost.
     ///
     /// # Errors
-    /// `ErrorKind::TimedOut` at the deadline, or an earlier datagram was refused by its receiver.
+    /// Fails with `ErrorKind::TimedOut` at the deadline. Also fails if an earlier datagram was
+    /// refused by its receiver.
     pub fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         self.recv_from_with(buffer, 0)
     }
 
-    /// As [`UdpSocket::recv_from`], without taking the datagram.
+    /// Works as [`UdpSocket::recv_from`], without taking the datagram.
     ///
     /// # Errors
-    /// As [`UdpSocket::recv_from`].
+    /// Fails as [`UdpSocket::recv_from`] does.
     pub fn peek_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         self.recv_from_with(buffer, libc::MSG_PEEK)
     }
@@ -73,7 +74,7 @@ impl UdpSocket {
     /// Sends one datagram to the connected peer.
     ///
     /// # Errors
-    /// As [`UdpSocket::send_to`], or the socket is not connected.
+    /// Fails as [`UdpSocket::send_to`] does, or if the socket is not connected.
     pub fn send(&self, datagram: &[u8]) -> io::Result<usize> {
         self.endpoint.send(datagram)
     }
@@ -81,15 +82,15 @@ impl UdpSocket {
     /// Receives one datagram from the connected peer.
     ///
     /// # Errors
-    /// As [`UdpSocket::recv_from`].
+    /// Fails as [`UdpSocket::recv_from`] does.
     pub fn recv(&self, buffer: &mut [u8]) -> io::Result<usize> {
         self.endpoint.recv(buffer, 0)
     }
 
-    /// As [`UdpSocket::recv`], without taking the datagram.
+    /// Works as [`UdpSocket::recv`], without taking the datagram.
     ///
     /// # Errors
-    /// As [`UdpSocket::recv_from`].
+    /// Fails as [`UdpSocket::recv_from`] does.
     pub fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
         self.endpoint.recv(buffer, libc::MSG_PEEK)
     }
@@ -97,7 +98,7 @@ impl UdpSocket {
     /// The address of this socket.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         inet(&self.endpoint.socket().local_addr()?)
     }
@@ -105,7 +106,7 @@ impl UdpSocket {
     /// The connected peer.
     ///
     /// # Errors
-    /// The socket is not connected.
+    /// Fails if the socket is not connected.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
         inet(&self.endpoint.socket().peer_addr()?)
     }
@@ -113,7 +114,7 @@ impl UdpSocket {
     /// Allows sending to broadcast addresses.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn set_broadcast(&self, broadcast: bool) -> io::Result<()> {
         self.endpoint.socket().set_broadcast(broadcast)
     }
@@ -122,15 +123,15 @@ impl UdpSocket {
     /// (unspecified: any).
     ///
     /// # Errors
-    /// Not a multicast address, or there is no such interface.
+    /// Fails if `group` is not a multicast address, or if there is no such interface.
     pub fn join_multicast_v4(&self, group: &Ipv4Addr, interface: &Ipv4Addr) -> io::Result<()> {
         self.endpoint.socket().join_multicast_v4(group, interface)
     }
 
-    /// Receives what is sent to the group no longer.
+    /// Leaves the multicast group, whose datagrams are then no longer received.
     ///
     /// # Errors
-    /// The socket is not in the group.
+    /// Fails if the socket is not in the group.
     pub fn leave_multicast_v4(&self, group: &Ipv4Addr, interface: &Ipv4Addr) -> io::Result<()> {
         self.endpoint.socket().leave_multicast_v4(group, interface)
     }
@@ -138,15 +139,15 @@ impl UdpSocket {
     /// Receives what is sent to the group, on the interface with this number (0: any).
     ///
     /// # Errors
-    /// Not a multicast address, or there is no such interface.
+    /// Fails if `group` is not a multicast address, or if there is no such interface.
     pub fn join_multicast_v6(&self, group: &Ipv6Addr, interface: u32) -> io::Result<()> {
         self.endpoint.socket().join_multicast_v6(group, interface)
     }
 
-    /// Receives what is sent to the group no longer.
+    /// Leaves the multicast group, whose datagrams are then no longer received.
     ///
     /// # Errors
-    /// The socket is not in the group.
+    /// Fails if the socket is not in the group.
     pub fn leave_multicast_v6(&self, group: &Ipv6Addr, interface: u32) -> io::Result<()> {
         self.endpoint.socket().leave_multicast_v6(group, interface)
     }
@@ -154,7 +155,7 @@ impl UdpSocket {
     /// Another handle on the same socket, with the same limits.
     ///
     /// # Errors
-    /// None; the signature is that of `std::net`.
+    /// Never fails. It returns a `Result` only to match `std::net`.
     pub fn try_clone(&self) -> io::Result<Self> {
         Ok(Self { endpoint: Arc::clone(&self.endpoint) })
     }

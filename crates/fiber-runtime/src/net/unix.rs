@@ -12,7 +12,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use super::endpoint::Endpoint;
 use super::macros::{impl_fd, impl_nonblocking, impl_read, impl_read_limit, impl_write, impl_write_limit};
 
-/// Connections that wait to be accepted.
+/// The most connections that wait to be accepted.
 const BACKLOG: libc::c_int = 1024;
 
 /// A connection within the machine. See [`crate::net`] for how its calls wait.
@@ -32,15 +32,15 @@ impl UnixStream {
     /// Connects to the listener at `path`. A listener with a full queue is waited for.
     ///
     /// # Errors
-    /// There is no listener.
+    /// Fails if there is no listener.
     pub fn connect(path: impl AsRef<Path>) -> io::Result<Self> {
         Self::connect_deadline(path, None)
     }
 
-    /// As [`UnixStream::connect`], before `deadline`.
+    /// Works as [`UnixStream::connect`], before `deadline`.
     ///
     /// # Errors
-    /// `ErrorKind::TimedOut`, or there is no listener.
+    /// Fails with `ErrorKind::TimedOut` at the deadline. Also fails if there is no listener.
     pub fn connect_deadline(path: impl AsRef<Path>, deadline: Option<Instant>) -> io::Result<Self> {
         Endpoint::connect(&SockAddr::unix(path)?, deadline).map(Self::new)
     }
@@ -48,13 +48,13 @@ impl UnixStream {
     /// Two connected sockets.
     ///
     /// # Errors
-    /// The process has too many descriptors open.
+    /// Fails if the process has too many descriptors open.
     pub fn pair() -> io::Result<(Self, Self)> {
         let (one, other) = Socket::pair(Domain::UNIX, Type::STREAM, None)?;
         Ok((Self::new(Endpoint::new(one)), Self::new(Endpoint::new(other))))
     }
 
-    /// Takes over a connection of `std`. Its own timeouts do not count here.
+    /// Takes over a connection of `std`. Timeouts that were set on it have no effect here.
     pub fn from_std(stream: std::os::unix::net::UnixStream) -> Self {
         Self::new(Endpoint::new(OwnedFd::from(stream)))
     }
@@ -62,7 +62,7 @@ impl UnixStream {
     /// Another handle on the same connection, with the same limits.
     ///
     /// # Errors
-    /// None; the signature is that of `std`.
+    /// Never fails. It returns a `Result` only to match `std`.
     pub fn try_clone(&self) -> io::Result<Self> {
         Ok(Self { endpoint: Arc::clone(&self.endpoint) })
     }
@@ -70,7 +70,7 @@ impl UnixStream {
     /// Ends one direction or both, for all handles. Fibers that wait in that direction wake.
     ///
     /// # Errors
-    /// `ErrorKind::NotConnected` if the connection is gone.
+    /// Fails with `ErrorKind::NotConnected` if the connection is gone.
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         self.endpoint.shutdown(how)
     }
@@ -78,7 +78,7 @@ impl UnixStream {
     /// Receives without taking: the next read sees the same bytes.
     ///
     /// # Errors
-    /// As for reading.
+    /// Fails as a read does.
     pub fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
         self.endpoint.recv(buffer, libc::MSG_PEEK)
     }
@@ -96,7 +96,7 @@ impl UnixListener {
     /// Listens at `path`, which must not exist.
     ///
     /// # Errors
-    /// The path exists, is too long, or cannot be created.
+    /// Fails if the path exists, is too long, or cannot be created.
     pub fn bind(path: impl AsRef<Path>) -> io::Result<Self> {
         let endpoint = Endpoint::listen(&SockAddr::unix(path)?, BACKLOG)?;
         Ok(Self { endpoint: Arc::new(endpoint) })
@@ -105,7 +105,7 @@ impl UnixListener {
     /// Takes over a listener of `std`, and makes it non-blocking.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn from_std(listener: std::os::unix::net::UnixListener) -> io::Result<Self> {
         let endpoint = Endpoint::new(OwnedFd::from(listener));
         endpoint.set_nonblocking(true)?;
@@ -115,7 +115,7 @@ impl UnixListener {
     /// Waits for a connection. Clients seldom have a path of their own, so none is returned.
     ///
     /// # Errors
-    /// As for [`super::TcpListener::accept`].
+    /// Fails as [`super::TcpListener::accept`] does.
     pub fn accept(&self) -> io::Result<UnixStream> {
         self.endpoint.accept().map(|(endpoint, _)| UnixStream::new(endpoint))
     }
@@ -127,7 +127,7 @@ impl UnixListener {
 
     impl_nonblocking!();
 
-    /// Until when `accept` may wait; `None` is for ever.
+    /// Sets until when `accept` may wait. `None` is for ever.
     pub fn set_deadline(&self, deadline: Option<Instant>) {
         self.endpoint.read_limit.set_deadline(deadline);
     }
@@ -135,7 +135,7 @@ impl UnixListener {
     /// The path, if the socket has one.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn local_path(&self) -> io::Result<Option<PathBuf>> {
         Ok(self.endpoint.socket().local_addr()?.as_pathname().map(Path::to_path_buf))
     }
@@ -143,7 +143,7 @@ impl UnixListener {
     /// Another handle on the same socket.
     ///
     /// # Errors
-    /// None; the signature is that of `std`.
+    /// Never fails. It returns a `Result` only to match `std`.
     pub fn try_clone(&self) -> io::Result<Self> {
         Ok(Self { endpoint: Arc::clone(&self.endpoint) })
     }
@@ -151,7 +151,7 @@ impl UnixListener {
     /// Stops listening, for all handles: `accept` fails from now on, also where it waits already.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn shutdown(&self) -> io::Result<()> {
         self.endpoint.shutdown(Shutdown::Both)
     }

@@ -93,8 +93,9 @@ impl Builder {
     }
 
     /// Whether the libc calls of this runtime's fibers are hooked ([`hook`](crate::hook)). Default:
-    /// yes, if the crate was built with its feature `hook`. Without, ordinary blocking code blocks
-    /// the worker, and only this crate's own types park; a fiber cannot switch them on again.
+    /// yes, if the crate was built with its feature `hook`. Without hooks, ordinary blocking code
+    /// blocks the worker, and only this crate's own types park; a fiber cannot switch them on
+    /// again.
     pub fn hooks(mut self, hooks: bool) -> Self {
         self.config.hooks = hooks;
         self
@@ -151,7 +152,7 @@ impl Builder {
     /// whose symbols it cannot use, as with a statically linked libc. Default: no. In such a
     /// program `std::sync::mpsc`, `std::thread::park` and `parking_lot` block the worker, fibers
     /// share the thread-locals of tokio, and fibers must not call `rayon`. The types of this crate,
-    /// sockets, sleeps and the locks of `std::sync` work as ever.
+    /// sockets, sleeps and the locks of `std::sync` work as usual.
     pub fn allow_stripped(mut self, allow: bool) -> Self {
         self.config.allow_stripped = allow;
         self
@@ -183,23 +184,12 @@ impl Builder {
     ///   unless [`allow_panic_abort`](Builder::allow_panic_abort) or
     ///   [`allow_stripped`](Builder::allow_stripped) accepts that.
     /// - `InvalidInput` for settings outside their limits.
-    /// - What the system says when it has no threads or descriptors.
+    /// - The system's error if it has no threads or descriptors left.
     pub unsafe fn start(self) -> io::Result<Runtime> {
-        self.validate()?;
+        self.config.validate()?;
+        // Symbols are read once for the process, so a lack of descriptors must show before that.
+        drop(crate::sys::eventfd()?);
         profile::check(&self.config)?;
-        self.start_workers(None)
-    }
-
-    /// As [`start`](Builder::start), whose condition holds here, too. Where that refuses a program,
-    /// this writes a warning to standard error, once.
-    ///
-    /// # Errors
-    /// `InvalidInput` for settings outside their limits; what the system says when it has no
-    /// threads or descriptors.
-    #[deprecated(since = "0.3.0", note = "hides a safety condition: use the unsafe `Builder::start`")]
-    pub fn build(self) -> io::Result<Runtime> {
-        self.validate()?;
-        profile::warn(&self.config);
         self.start_workers(None)
     }
 
@@ -210,12 +200,6 @@ impl Builder {
         builder.config =
             Config { hog_limit: Duration::ZERO, dump_on_signal: false, ..outer.shared.config().clone() };
         builder.workers(1).use_caller(false).name(name).start_workers(Some(outer.shared.clone()))
-    }
-
-    fn validate(&self) -> io::Result<()> {
-        self.config.validate()?;
-        // Symbols are read once for the process, so a lack of descriptors must show before that.
-        crate::sys::eventfd().map(drop)
     }
 
     fn start_workers(self, outer: Option<SharedRef>) -> io::Result<Runtime> {
@@ -251,8 +235,8 @@ impl Builder {
             }
             // The eventfd exists before other threads can post.
             runtime.shared.ports()[index].eventfd()?;
-            // Its thread will drive it, perhaps a while from now: fibers placed by load may be sent
-            // there already.
+            // The worker counts as running already, although its thread may start a little later.
+            // So fibers that are placed by load can be sent there at once.
             runtime.shared.ports()[index].set_state(crate::engine::scheduler::port::State::Running);
             let shared = runtime.shared.clone();
             let (report, started) = std::sync::mpsc::sync_channel(1);
@@ -276,7 +260,7 @@ impl Builder {
     }
 }
 
-/// A worker thread's life.
+/// Runs a worker on its own thread, until the runtime ends.
 fn run_worker(worker: &Worker) {
     let _alternate = overflow::AlternateStack::for_this_thread();
     let _entered = worker.enter();

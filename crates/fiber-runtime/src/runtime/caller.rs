@@ -12,9 +12,10 @@
 //!     end_fibers                                 cancels the fibers and drives the worker until they have ended
 //!     destructors of older thread-locals         nothing borrows from them any more
 //! ```
-//! A fiber can only borrow from thread-locals that exist when `block_on` returns. Their destructors
-//! are older than ours if ours is registered anew each time. [`thread_end`] counts registrations,
-//! so this happens only if there were others in between.
+//! A fiber can borrow only from thread-locals that exist when `block_on` returns. Destructors run
+//! in reverse order of registration. So this module registers its destructor again after each call,
+//! to make it run before theirs. [`thread_end`] counts registrations, so that is done only if there
+//! were others in between.
 //!
 //! The main thread is left alone: its end is the end of the process, which waits for no thread. The
 //! same holds for a thread that calls `exit`.
@@ -31,12 +32,13 @@ use crate::engine::scheduler::worker::{Entered, Worker};
 use crate::engine::stack::overflow::AlternateStack;
 use crate::sys::thread_end;
 
-/// How long the end of the thread waits for fibers before it says so.
+/// How long an ending thread waits for its fibers before it reports that it is waiting.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// The worker that the building thread drives, inside `block_on` and `stop` only.
 pub(super) struct CallerWorker {
-    /// Owned: made from a box, and freed by [`CallerWorker::free`].
+    /// The worker is owned through this pointer. It comes from a box, and [`CallerWorker::free`]
+    /// frees it.
     worker: NonNull<Worker>,
     owner: ThreadId,
     driven: Cell<bool>,
@@ -44,12 +46,13 @@ pub(super) struct CallerWorker {
     not_sync: PhantomData<*mut ()>,
 }
 
-/// The object that the end of the thread finds. Never freed, because the thread's list of
-/// destructors leads here. The owner's alone.
+/// The object that the thread's destructor gets. It is never freed, because the thread's list of
+/// destructors points to it. Only the owning thread uses it.
 struct ThreadEnd {
     /// Null when the worker is gone.
     worker: Cell<*const Worker>,
-    /// The count of registrations after our newest one, if there is a count.
+    /// The thread's count of registered destructors after this module's latest registration, if the
+    /// hook counts them.
     registered: Cell<Option<u32>>,
 }
 
@@ -103,7 +106,7 @@ impl CallerWorker {
         drop(unsafe { Box::from_raw(self.worker.as_ptr()) });
     }
 
-    /// Sees to it that the thread does not end before the fibers that are left.
+    /// Ensures that the thread does not end before its remaining fibers.
     fn hold_thread(&self) {
         if !self.worker().has_started_fibers() || thread_end::is_main_thread() {
             return;
@@ -118,8 +121,8 @@ impl CallerWorker {
             let before = thread_end::registrations();
             // SAFETY: `end_fibers` takes a pointer to a `ThreadEnd`, which lives for ever.
             unsafe { thread_end::register(end_fibers, std::ptr::from_ref(end).cast_mut().cast()) };
-            // Registrations are counted by a hook. Where ours did not arrive, neither do those of
-            // others.
+            // A hook counts the registrations. If it has not seen this one, it does not see those
+            // of other code either.
             let after = thread_end::registrations();
             end.registered.set((after != before).then_some(after));
         }
@@ -162,23 +165,25 @@ impl Drop for Running<'_> {
     }
 }
 
-/// The end of the thread: ends the fibers that borrow from it.
+/// Ends the fibers that may borrow from the thread's thread-locals. This is the destructor that
+/// runs when the thread ends.
 ///
 /// # Safety
 /// `end` is a `ThreadEnd` of the calling thread.
 unsafe extern "C" fn end_fibers(end: *mut u8) {
-    // SAFETY: the caller's promise; it is never freed.
+    // SAFETY: the caller meets this function's conditions; it is never freed.
     let end = unsafe { &*end.cast::<ThreadEnd>() };
     // SAFETY: null, or the worker, which only this thread frees.
     let Some(worker) = (unsafe { end.worker.get().as_ref() }) else { return };
-    // The end of the process waits for no fiber. One that calls `exit` is still on its stack.
+    // The end of the process waits for no fiber. A fiber that calls `exit` is still on its stack.
     if !worker.has_started_fibers() || thread_end::is_exit() || Worker::with_current(|_| ()).is_some() {
         return;
     }
     let _running = Running::begin(worker);
     let began = Instant::now();
     let has_warned = Cell::new(false);
-    // Before any of them runs: thread-locals that are newer than ours are gone.
+    // The worker is marked before any fiber runs, because the thread-locals that were registered
+    // after this destructor are already gone.
     worker.ending.set(true);
     worker.cancel_all();
     worker.run_until(&|worker| {

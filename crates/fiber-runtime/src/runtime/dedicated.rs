@@ -23,10 +23,10 @@ impl FiberBuilder {
     /// The thread ends with the last of them. They stop with the caller's runtime.
     ///
     /// # Errors
-    /// The system gives no more threads or descriptors.
+    /// Fails if the system gives no more threads or descriptors.
     ///
     /// # Panics
-    /// Outside a fiber, and if a [worker](FiberBuilder::worker) other than 0 is set.
+    /// Panics outside a fiber, and if a [worker](FiberBuilder::worker) other than 0 is set.
     #[track_caller]
     pub fn spawn_dedicated<F, T>(self, thread_name: &str, body: F) -> io::Result<JoinHandle<T>>
     where
@@ -46,7 +46,7 @@ impl FiberBuilder {
         });
         let own = move || {
             let _inner = inner;
-            // It fails when the sender is dropped.
+            // The receive ends with an error when the sender is dropped, which is the signal.
             let _ = ended.recv();
             let mut pause = PAUSES[0];
             while !handle.shared.all_ended() {

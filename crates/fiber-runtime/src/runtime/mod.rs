@@ -1,7 +1,8 @@
 //! The runtime: starts workers, spawns on them, and ends them.
 //!
-//! - [`builder`]: settings and start; [`caller`]: the worker of the thread that built the runtime;
-//!   [`dedicated`]: a fiber with its own thread; [`stop`]: the end.
+//! - [`builder`] has the settings and the start, and [`caller`] the worker of the thread that built
+//!   the runtime.
+//!   [`dedicated`] gives a fiber its own thread, and [`stop`] ends the runtime.
 
 mod builder;
 mod caller;
@@ -9,7 +10,6 @@ mod dedicated;
 mod stop;
 
 use std::fmt;
-use std::io;
 use std::thread::JoinHandle as ThreadHandle;
 use std::time::Duration;
 
@@ -53,20 +53,6 @@ pub struct Runtime {
 }
 
 impl Runtime {
-    /// A runtime with a worker for each available processor and the other defaults of
-    /// [`Runtime::builder`], as [`Builder::build`] makes it.
-    ///
-    /// # Errors
-    /// The system gives no more threads or descriptors.
-    #[deprecated(
-        since = "0.3.0",
-        note = "hides a safety condition: use the unsafe `Runtime::builder().start()`"
-    )]
-    pub fn new() -> io::Result<Self> {
-        #[expect(deprecated, reason = "deprecated itself")]
-        Self::builder().build()
-    }
-
     /// Settings for a runtime. [`Builder::start`] starts it.
     pub fn builder() -> Builder {
         Builder::new()
@@ -89,7 +75,7 @@ impl Runtime {
     /// Spawns a fiber on worker `worker`.
     ///
     /// # Panics
-    /// When that worker does not exist.
+    /// Panics when that worker does not exist.
     #[track_caller]
     pub fn spawn_on<F, T>(&self, worker: usize, body: F) -> JoinHandle<T>
     where
@@ -107,8 +93,8 @@ impl Runtime {
     /// fiber that runs `body` is cancelled; the call ends when that fiber has.
     ///
     /// # Panics
-    /// With the panic of `body`; when the fiber is cancelled because the runtime stops; in a
-    /// simulation, whose clock cannot wait for threads.
+    /// Panics if `body` panics, and if the fiber is cancelled because the runtime stops. Also
+    /// panics in a simulation, whose clock cannot wait for threads.
     #[track_caller]
     pub fn block_on<F, T>(&self, body: F) -> T
     where
@@ -118,8 +104,9 @@ impl Runtime {
         let (mut body, mut value) = (Some(body), None);
         // SAFETY: the closure and its value are `Send`.
         let outcome = unsafe { self.run_to_end(&mut || value = body.take().map(|body| body())) };
-        // A fiber that was cancelled before its start leaves it. Its destructor may panic, which
-        // aborts where another panic unwinds already.
+        // A fiber that was cancelled before its start has not taken the closure. It is dropped
+        // here, because a panic of its destructor would abort the process once another panic is
+        // unwinding.
         drop(body);
         if let Err(error) = outcome {
             error.resume();
@@ -149,8 +136,8 @@ impl Runtime {
                 main.release().join()
             }
             None => {
-                // SAFETY: the caller's promise, and this function does not return before the fiber
-                // has ended.
+                // SAFETY: the caller meets this function's conditions, and this function does not
+                // return before the fiber has ended.
                 let main = unsafe {
                     spawn_unchecked(&Spawner::Outside(&self.shared), options, Placement::Anywhere, body)
                 };
@@ -166,9 +153,9 @@ impl Runtime {
         }
     }
 
-    /// A token that is cancelled when the runtime begins to stop, while its fibers still have until
-    /// the deadline to end by themselves: for those that would serve for ever. Cancelling it by
-    /// hand stops nothing.
+    /// Returns a token that is cancelled when the runtime begins to stop. Fibers that would serve
+    /// for ever can watch it, and then have until the deadline to end by themselves. Cancelling the
+    /// token by hand does not stop the runtime.
     ///
     /// ```
     /// use std::time::Duration;

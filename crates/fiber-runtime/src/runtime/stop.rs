@@ -26,7 +26,7 @@ const THREAD_GRACE: Duration = Duration::from_secs(5);
 /// How long the workers may take to end their threads if fibers are left. Their workers do not end,
 /// so the stop waits for all of this time.
 const LEFTOVER_THREAD_GRACE: Duration = Duration::from_millis(200);
-/// The stopping thread is notified of fibers' ends; it looks by itself as often as this.
+/// The stopping thread is notified when a fiber ends. It also checks by itself at this interval.
 const LOOK: Duration = Duration::from_millis(5);
 
 /// The result of [`Runtime::stop`].
@@ -56,9 +56,10 @@ pub struct StopReport {
     /// Fibers that did not end when they were cancelled. Their workers' threads run on.
     #[cfg(feature = "diagnostics")]
     pub leftover: Vec<FiberDump>,
-    /// Fibers that did not end and about which nothing is known, because no thread drives their
-    /// worker: it is that of the thread that built the runtime, and another one stopped it. Without
-    /// the feature `diagnostics`, all that did not end.
+    /// The number of fibers that did not end and about which nothing is known, because no thread
+    /// drives their worker. That happens when the worker belongs to the thread that built the
+    /// runtime, and another thread has stopped the runtime. Without the feature `diagnostics`, this
+    /// counts all fibers that did not end.
     pub unlisted: u64,
 }
 
@@ -103,8 +104,8 @@ impl Runtime {
     /// left to run.
     ///
     /// With `use_caller`, on the thread that built the runtime, the thread is worker 0 meanwhile.
-    /// Called in a fiber of this very runtime it cancels and does not wait, for it would wait for
-    /// itself.
+    /// In a fiber of this same runtime, it cancels the fibers and does not wait, because the caller
+    /// would wait for itself.
     pub fn stop(mut self, deadline: Duration) -> StopReport {
         self.stop_now(deadline)
     }
@@ -152,17 +153,19 @@ impl Runtime {
             }
         }
         if let Some(caller) = self.caller.take() {
-            // Not in a fiber of another runtime, which has the thread.
+            // The worker cannot be driven from a fiber of another runtime, because that runtime's
+            // worker has the thread.
             if caller.is_free_here() {
-                // Wakes of fibers that have ended meanwhile may have come late, and keep nothing.
+                // The inbox may still have late wakes of fibers that have ended. Reading it
+                // releases their references.
                 let _driving = caller.drive();
                 caller.worker().read_inbox();
             }
             if caller.is_owner() && caller.worker().is_empty() {
                 caller.free();
             } else {
-                // Its fibers must not be torn down. They run again when the thread that built the
-                // runtime ends.
+                // The worker's fibers must not be torn down. They run again when the thread that
+                // built the runtime ends.
                 all_gone = false;
             }
         }
@@ -181,8 +184,8 @@ impl Runtime {
         let time_is_up = || began.elapsed() >= timeout;
         if let Some(caller) = self.caller_here() {
             let _driving = caller.drive();
-            // The caller's worker sleeps until a fiber ends; a fiber of its own sees to the
-            // deadline.
+            // The caller's worker runs until all fibers have ended. An alarm wakes it regularly, so
+            // that it notices the deadline.
             let worker = caller.worker();
             worker.run_until(&|_| {
                 worker.set_alarm(LOOK);

@@ -411,7 +411,7 @@ fn stop_names_the_fibers_that_do_not_end() {
         }
     };
     let stubborn = runtime.handle().spawn_with(FiberBuilder::new().name("stubborn").worker(1), body);
-    // A fiber that has not begun is cancelled without a word.
+    // A fiber that has not begun would be cancelled silently, so the test waits until it has.
     begins.recv().unwrap();
     let report = runtime.stop(Duration::from_millis(10));
     assert_eq!(report.leftover.len(), 1, "{report}");

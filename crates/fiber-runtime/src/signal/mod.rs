@@ -5,7 +5,7 @@
 //! installed before is called after this one. The end of the last listener restores the earlier
 //! action. So keep a listener if a late `SIGTERM` must not end the program.
 //!
-//! A signal that comes again before it was received counts once, as the kernel itself has it. The
+//! A signal that comes again before it was received counts once, as it does in the kernel. The
 //! handler runs on any thread that does not block the signal: a program that blocks it in all of
 //! its threads (`pthread_sigmask`) receives nothing here. Child processes that [`std::process`] or
 //! [`crate::process`] start inherit neither handler nor mask.
@@ -23,8 +23,8 @@
 //! # Ok::<(), std::io::Error>(())
 //! ```
 //!
-//! Together with other things, signals are waited for by `select! { signal = signal(signals) =>
-//! ..., ... }`: [`Signals::signal_arm`].
+//! To wait for signals together with other events, use `select! { signal = signal(signals) => ...,
+//! ... }`. See [`Signals::signal_arm`].
 
 mod post;
 
@@ -44,7 +44,8 @@ use post::{MAX_SIGNAL, Post};
 pub struct Signal(c_int);
 
 impl Signal {
-    /// `SIGHUP`: the terminal has gone; to servers: read your configuration again.
+    /// `SIGHUP`: the terminal has gone. By convention, it tells a server to reload its
+    /// configuration.
     pub const HANGUP: Signal = Signal(libc::SIGHUP);
     /// `SIGINT`: control-C.
     pub const INTERRUPT: Signal = Signal(libc::SIGINT);
@@ -56,7 +57,7 @@ impl Signal {
     pub const USER2: Signal = Signal(libc::SIGUSR2);
     /// `SIGALRM`.
     pub const ALARM: Signal = Signal(libc::SIGALRM);
-    /// `SIGTERM`: please end.
+    /// `SIGTERM`: a request to end.
     pub const TERMINATE: Signal = Signal(libc::SIGTERM);
     /// `SIGCHLD`: a child process has ended or stopped.
     pub const CHILD: Signal = Signal(libc::SIGCHLD);
@@ -70,7 +71,7 @@ impl Signal {
     /// The signal of this number.
     ///
     /// # Errors
-    /// `ErrorKind::InvalidInput` if there is none.
+    /// Fails with `ErrorKind::InvalidInput` if no signal has this number.
     pub fn from_raw(number: i32) -> io::Result<Signal> {
         if !(1..=MAX_SIGNAL).contains(&number) {
             return Err(io::Error::new(
@@ -90,7 +91,7 @@ impl Signal {
     /// effect has happened when this returns.
     ///
     /// # Errors
-    /// The kernel's, which a process has no cause for when it sends to itself.
+    /// Returns the error of the system call, which is not expected when a process signals itself.
     pub fn raise(self) -> io::Result<()> {
         sys::signals::raise(self.0)
     }
@@ -132,9 +133,9 @@ impl Signals {
     /// Listens for `signals` from now on.
     ///
     /// # Errors
-    /// `ErrorKind::InvalidInput` for those that cannot be listened for (`SIGKILL`, `SIGSTOP`) and
-    /// those that report a fault of the very instruction they interrupt (`SIGSEGV`, `SIGBUS`,
-    /// `SIGFPE`, `SIGILL`); the process has too many descriptors open.
+    /// Fails with `ErrorKind::InvalidInput` for signals that cannot be caught (`SIGKILL`,
+    /// `SIGSTOP`), and for those that report a fault of the interrupted instruction (`SIGSEGV`,
+    /// `SIGBUS`, `SIGFPE`, `SIGILL`). Also fails if the process has too many descriptors open.
     pub fn new(signals: impl IntoIterator<Item = Signal>) -> io::Result<Self> {
         let signals: Vec<c_int> = signals.into_iter().map(|signal| signal.0).collect();
         for &signal in &signals {
@@ -155,15 +156,15 @@ impl Signals {
     /// numbers come first.
     ///
     /// # Errors
-    /// None but that of a cancelled fiber.
+    /// Fails only if the fiber is cancelled.
     pub fn wait(&self) -> io::Result<Signal> {
         self.wait_until(None)
     }
 
-    /// As [`Signals::wait`], until `deadline`; `None` is for ever.
+    /// Works as [`Signals::wait`], until `deadline`; `None` is for ever.
     ///
     /// # Errors
-    /// `ErrorKind::TimedOut` at the deadline.
+    /// Fails with `ErrorKind::TimedOut` at the deadline.
     pub fn wait_until(&self, deadline: Option<Instant>) -> io::Result<Signal> {
         loop {
             if let Some(signal) = self.try_wait() {
@@ -180,8 +181,8 @@ impl Signals {
 
     /// One of the signals, if one has come.
     pub fn try_wait(&self) -> Option<Signal> {
-        // First the eventfd, then the notes: a signal that comes in between is in the notes, and
-        // causes one wake-up without need.
+        // The eventfd is emptied before the arrived signals are read. A signal that comes in
+        // between is still found, and only causes one needless wake-up.
         let _ = sys::read(self.post.fd(), &mut [0; 8]);
         let pending = self.post.take();
         if pending == 0 {

@@ -30,7 +30,7 @@ use crate::sys::{self, eventfd, eventfd_signal};
 /// Signals are numbered from 1 to this.
 pub(crate) const MAX_SIGNAL: c_int = 64;
 
-/// One listener. See the module's documentation.
+/// The record through which the signal handler reaches one listener.
 pub(crate) struct Post {
     wanted: AtomicU64,
     pending: AtomicU64,
@@ -88,7 +88,7 @@ impl Post {
             Some(post) => post,
             None => Self::publish(eventfd()?),
         };
-        // Of an earlier listener.
+        // This discards the signals that were left from an earlier listener.
         post.take();
         let _ = sys::read(post.fd(), &mut [0; 8]);
         let mut wanted = 0;
@@ -204,8 +204,8 @@ fn install(signal: c_int) -> io::Result<()> {
     // SAFETY: a sigaction of zeros is valid: no flags, no mask.
     let mut action: libc::sigaction = unsafe { std::mem::zeroed() };
     action.sa_sigaction = arrived as *const () as usize;
-    // On the alternate stack: a fiber's own may be small. Restarting: a thread's system calls need
-    // not know of it.
+    // The handler runs on the alternate stack, because a fiber's own may be small. It restarts
+    // system calls, so that threads do not notice it.
     action.sa_flags = libc::SA_SIGINFO | libc::SA_ONSTACK | libc::SA_RESTART;
     let before = &BEFORE[signal as usize];
     let mut old = MaybeUninit::uninit();
@@ -215,7 +215,7 @@ fn install(signal: c_int) -> io::Result<()> {
     }
     // SAFETY: the call succeeded.
     let old: libc::sigaction = unsafe { old.assume_init() };
-    // Before ours can run.
+    // The previous handler is recorded before the new one can run.
     before.flags.store(old.sa_flags as usize, Ordering::Release);
     before.handler.store(old.sa_sigaction, Ordering::Release);
     // SAFETY: under the lock, as the caller promises.

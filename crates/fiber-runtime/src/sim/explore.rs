@@ -42,8 +42,8 @@ const PROGRESS: Duration = Duration::from_secs(10);
 /// [`Sim::run`].
 ///
 /// # Panics
-/// With a [`Failure`] as text, when a seed fails; see there. When a number in the environment is
-/// none.
+/// Panics with the text of a [`Failure`] if a seed fails. Also panics if one of the environment
+/// variables is not a number.
 #[track_caller]
 pub fn explore(seeds: u64, body: impl Fn()) -> Explored {
     Explorer::new(0..seeds).check(body)
@@ -110,9 +110,9 @@ impl Explorer {
         self
     }
 
-    /// Runs each seed twice and fails if the two runs differ: something that the seed does not
-    /// decide, a clock, an address, a hash map's order, has a say in what the closure does.
-    /// The failure names the first step that differs.
+    /// Runs each seed twice and fails if the two runs differ: the closure then depends on something
+    /// that the seed does not decide, such as a clock, an address or a hash map's order. The
+    /// failure names the first step that differs.
     pub fn check_determinism(mut self) -> Self {
         self.twice = true;
         self
@@ -126,7 +126,7 @@ impl Explorer {
     /// undefined behaviour: see [`Sim::run`].
     ///
     /// # Errors
-    /// The first seed that fails.
+    /// Returns the failure of the first seed that fails.
     pub fn run(&self, body: impl Fn()) -> Result<Explored, Failure> {
         let began = Instant::now();
         let mut said = Duration::ZERO;
@@ -137,7 +137,7 @@ impl Explorer {
             }
             let run = Run::of(self, seed, &body);
             if let Err(message) = run.outcome {
-                // Reproducible means: the same steps to the same end.
+                // A failure is reproducible if a second run takes the same steps to the same end.
                 let again = Run::of(self, seed, &body);
                 let reproducible = again.trace == run.trace && again.outcome.as_ref() == Err(&message);
                 return Err(Failure {
@@ -173,12 +173,12 @@ impl Explorer {
         Ok(explored)
     }
 
-    /// As [`run`](Explorer::run), for tests: the environment may choose the seeds, as for
+    /// Works as [`run`](Explorer::run), for tests: the environment may choose the seeds, as for
     /// [`explore`], and a failure is a panic. The condition on thread-locals of [`Sim::run`]
     /// applies.
     ///
     /// # Panics
-    /// As [`explore`].
+    /// Panics as [`explore`] does.
     #[track_caller]
     pub fn check(mut self, body: impl Fn()) -> Explored {
         self.seeds = choose_seeds(self.seeds, |name| std::env::var(name).ok());
@@ -201,8 +201,8 @@ impl Run {
     fn of(explorer: &Explorer, seed: u64, body: &impl Fn()) -> Run {
         let sim = (explorer.configure)(Sim::new(seed));
         let mut journal = explorer.twice.then(Journal::default);
-        // Unwind safety is the closure's: a failure ends the search, but for one more run of the
-        // same seed.
+        // The closure is responsible for unwind safety. A failure ends the search, except for one
+        // more run of the same seed.
         let outcome =
             catch_unwind(AssertUnwindSafe(|| sim.run_with(&mut journal, size_of_val(body) > 0, body)))
                 .map_err(|payload| {
@@ -269,7 +269,7 @@ pub struct Failure {
     /// Whether a second run took the same steps to the same end. If not, the closure depends on
     /// more than the seed.
     pub reproducible: bool,
-    /// Seeds that did not fail before.
+    /// The number of seeds that passed before this one.
     pub runs_before: u64,
 }
 

@@ -33,7 +33,7 @@ impl Group {
     /// Spawns a fiber into the group, named after it. In a cancelled group it ends without running.
     ///
     /// # Panics
-    /// Outside a fiber.
+    /// Panics outside a fiber.
     #[track_caller]
     pub fn spawn<F, T>(&self, body: F) -> JoinHandle<T>
     where
@@ -46,7 +46,7 @@ impl Group {
             ..SpawnOptions::default()
         };
         Worker::with_current(|worker| {
-            // SAFETY: the bounds of this function.
+            // SAFETY: the bounds of this function make the spawn sound.
             unsafe { spawn_unchecked(&Spawner::Worker(worker), options, Placement::Anywhere, body) }
         })
         .expect("Group::spawn is called in a fiber")

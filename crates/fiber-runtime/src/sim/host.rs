@@ -43,7 +43,7 @@ impl Host {
     /// if an older host has the same name.
     ///
     /// # Panics
-    /// Outside a simulation.
+    /// Panics outside a simulation.
     #[track_caller]
     pub fn new(name: &str) -> Self {
         SimState::with_current(|_, sim| Host { run: sim.run(), id: sim.add_host(name), name: name.into() })
@@ -103,7 +103,7 @@ impl Host {
     /// The fibers end as with [`kill`](Host::kill).
     ///
     /// # Panics
-    /// As [`kill`](Host::kill).
+    /// Panics as [`kill`](Host::kill) does.
     pub fn crash(&self) {
         self.end_process(Network::crash);
     }
@@ -124,7 +124,7 @@ impl Host {
     /// `std::process::exit` and `std::process::abort` on a host kill that host in the same way.
     ///
     /// # Panics
-    /// If a fiber has not ended after more than ten minutes of virtual time.
+    /// Panics if a fiber has not ended after more than ten minutes of virtual time.
     pub fn kill(&self) {
         self.end_process(Network::kill);
     }
@@ -143,7 +143,7 @@ impl Host {
     /// be compared with those of others.
     ///
     /// # Panics
-    /// If the clocks would stand still or run backwards.
+    /// Panics if the clocks would stand still or run backwards.
     pub fn set_drift(&self, parts_per_million: i32) {
         let rate = MILLION.saturating_add_signed(parts_per_million);
         assert!(rate > 0, "a drift of {parts_per_million} parts per million stops the clock");

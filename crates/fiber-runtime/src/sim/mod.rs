@@ -25,11 +25,11 @@
 //! [`explore`] runs a closure under many seeds and names the one that fails.
 //! A [`Host`] is a machine that can freeze and crash, and [`network`] has the faults between hosts.
 //!
-//! The seed decides which of the ready fibers runs next. Everything that makes fibers ready at the
-//! same moment leaves the order in which they go on to it: timers with equal deadlines, a
-//! notification of many, a channel with several receivers, a spawn (the new fiber or its parent).
-//! Queues that are first come, first served stay so: the fiber that runs first has come first.
-//! Hints of [priority](crate::Priority) are ignored.
+//! The seed decides which of the ready fibers runs next. So it also decides the order whenever
+//! several fibers become ready at the same moment: by timers with equal deadlines, a notification
+//! of many, a channel with several receivers, or a spawn, after which the new fiber or its parent
+//! may run. Queues that are first come, first served stay so, and the fiber that runs first arrives
+//! first. Hints of [priority](crate::Priority) are ignored.
 //!
 //! Without the feature `sim`, this module has only the functions by which code asks whether it is
 //! simulated.
@@ -71,7 +71,7 @@ pub fn is_simulated() -> bool {
 /// A random number that follows from the simulation's seed.
 ///
 /// # Panics
-/// Outside a simulation.
+/// Panics outside a simulation.
 pub fn random_u64() -> u64 {
     Worker::with_current(|worker| worker.sim().map(SimState::random_u64))
         .flatten()

@@ -31,7 +31,7 @@ use crate::engine::scheduler::simulated::SimState;
 /// of the stream as soon as the call returns. Default: 50 to 500 microseconds.
 ///
 /// # Panics
-/// If the range is empty.
+/// Panics if the range is empty.
 pub fn set_latency(latency: RangeInclusive<Duration>) {
     with_network(|network| network.latency_nanos = nanos(&latency));
 }
@@ -39,7 +39,7 @@ pub fn set_latency(latency: RangeInclusive<Duration>) {
 /// Sets the latency of one direction between two hosts. It takes precedence over [`set_latency`].
 ///
 /// # Panics
-/// If the range is empty.
+/// Panics if the range is empty.
 pub fn set_link_latency(from: &Host, to: &Host, latency: RangeInclusive<Duration>) {
     with_network(|network| network.link_latency_nanos.insert((from.id(), to.id()), nanos(&latency)));
 }
@@ -48,7 +48,7 @@ pub fn set_link_latency(from: &Host, to: &Host, latency: RangeInclusive<Duration
 /// Default: 256 KiB.
 ///
 /// # Panics
-/// If `bytes` is zero.
+/// Panics if `bytes` is zero.
 pub fn set_buffer_bytes(bytes: usize) {
     assert!(bytes > 0, "a connection buffers at least one byte");
     with_network(|network| network.buffer_bytes = bytes);
@@ -66,8 +66,9 @@ pub fn set_lookup_time(host: &Host, time: Duration) {
     with_network(|network| network.resolver(host.id()).delay = time);
 }
 
-/// Cuts one direction between two hosts, in silence. Bytes are held, as by retransmission, and
-/// arrive at [`heal`]. Connects time out, whichever of the two hosts begins them.
+/// Cuts one direction between two hosts, without any error at either end. Bytes are held, as by
+/// retransmission, and arrive at [`heal`]. Connects time out, whichever of the two hosts begins
+/// them.
 pub fn cut(from: &Host, to: &Host) {
     with_network(|network| network.cut((from.id(), to.id())));
 }
@@ -82,7 +83,7 @@ pub fn limit_packets(from: &Host, to: &Host, bytes: usize) {
 /// Limits the throughput of each connection in one direction, until [`heal`].
 ///
 /// # Panics
-/// If `bytes_per_second` is zero.
+/// Panics if `bytes_per_second` is zero.
 pub fn limit_rate(from: &Host, to: &Host, bytes_per_second: u64) {
     assert!(bytes_per_second > 0, "a link without throughput is a cut");
     with_defects(from, to, |defects| defects.bytes_per_second = Some(bytes_per_second));
@@ -92,7 +93,7 @@ pub fn limit_rate(from: &Host, to: &Host, bytes_per_second: u64) {
 /// and after twice the time with each further loss. Later bytes of its connection wait for it.
 ///
 /// # Panics
-/// If `percent` is 100 or more.
+/// Panics if `percent` is 100 or more.
 pub fn lose_packets(from: &Host, to: &Host, percent: u8) {
     assert!(percent < 100, "a link that loses {percent} % is a cut");
     with_defects(from, to, |defects| defects.loss_percent = percent);

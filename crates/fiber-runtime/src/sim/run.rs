@@ -149,18 +149,19 @@ impl Sim {
     ///   function has no frame or no name, or with less than 12 KiB of stack left.
     ///
     /// # Panics
-    /// With the panic of `body`; with that of a fiber whose `JoinHandle` was dropped, because no
-    /// other code would see it; when nothing can ever happen again (a deadlock) or a limit is
-    /// reached, with a list of the fibers and what they wait for; after a call that cannot be
-    /// simulated; after `exit` outside a [`Host`](super::Host); after a use of a thread-local as
-    /// above; when called in a fiber.
+    /// Panics if `body` panics, or if a fiber whose `JoinHandle` was dropped panics, because no
+    /// other code would see that. Panics at a deadlock or when a limit is reached, with a list of
+    /// the fibers and what they wait for. Also panics after a call that cannot be simulated, after
+    /// `exit` outside a [`Host`](super::Host), after a use of a thread-local as above, and when it
+    /// is called in a fiber.
     ///
     /// # Aborts
-    /// If the run fails, `body` captures variables, and its fiber can neither return nor unwind. A
-    /// panic would end borrows that are still in use. The failure and the seed are printed first.
+    /// Aborts the process if the run fails, `body` captures variables, and its fiber can neither
+    /// return nor unwind. A panic would end borrows that are still in use. The failure and the seed
+    /// are printed first.
     ///
-    /// Also at the end of the calling thread, unless it is the main thread, if the run has failed
-    /// because a thread-local was lent to a real thread.
+    /// Also aborts at the end of the calling thread, unless it is the main thread, if the run has
+    /// failed because a thread-local was lent to a real thread.
     pub fn run<F, T>(&self, body: F) -> T
     where
         F: FnOnce() -> T,
@@ -210,7 +211,8 @@ impl Sim {
             sim.has_failed()
         });
         let failure = sim.take_failure();
-        // Records the run, but not the clearing up, whose length depends on when it was stopped.
+        // The trace covers the run but not the cleanup after it, whose length depends on when the
+        // run was stopped.
         self.trace.set(sim.trace_hash());
         self.steps.set(sim.steps());
         *journal = sim.journal.take();

@@ -26,7 +26,7 @@ use crate::engine::scheduler::worker::Worker;
 pub struct FiberBuilder {
     options: SpawnOptions,
     worker: Option<usize>,
-    /// The workers of which the load chooses one.
+    /// The workers among which the least loaded one is chosen.
     balanced: Option<Range<usize>>,
 }
 
@@ -71,17 +71,17 @@ impl FiberBuilder {
         self.balanced_among(0..usize::MAX)
     }
 
-    /// As [`balanced`](Self::balanced), among these workers only. Workers that do not exist are
-    /// ignored. If none of them exists, all workers are considered.
+    /// Works as [`balanced`](Self::balanced), among these workers only. Workers that do not exist
+    /// are ignored. If none of them exists, all workers are considered.
     pub fn balanced_among(mut self, workers: Range<usize>) -> Self {
         self.balanced = Some(workers);
         self
     }
 
-    /// The place on a runtime; the load chooses it if that was asked for.
+    /// Returns where on the runtime the fiber starts. If the fiber is balanced, the load decides.
     ///
     /// # Panics
-    /// When the worker does not exist.
+    /// Panics when the worker does not exist.
     #[track_caller]
     #[inline(always)]
     fn aim(&mut self, shared: &Shared) -> Placement {
@@ -105,22 +105,22 @@ impl FiberBuilder {
         self.worker.map_or(Placement::Anywhere, Placement::On)
     }
 
-    /// How urgent it is. Default: [`Priority::Normal`].
+    /// Sets how urgent the fiber is. Default: [`Priority::Normal`].
     pub fn priority(mut self, priority: Priority) -> Self {
         self.options.priority = priority;
         self
     }
 
     /// Whether the libc calls that the fiber makes are hooked ([`hook`](crate::hook)), so that they
-    /// park it. Default: as the runtime's ([`Builder::hooks`](crate::Builder::hooks)). Without,
-    /// what blocks in them blocks the worker.
+    /// park it. Default: as the runtime's ([`Builder::hooks`](crate::Builder::hooks)). Without
+    /// hooks, a blocking call blocks the worker.
     pub fn hooks(mut self, hooks: bool) -> Self {
         self.options.plain_calls = !hooks;
         self
     }
 
-    /// A token that cancels the fiber: at once if it was cancelled already, so that the fiber never
-    /// starts.
+    /// Binds the fiber to a token that cancels it. If the token is cancelled already, the fiber
+    /// never starts.
     pub fn cancel_token(mut self, token: &CancelToken) -> Self {
         self.options.trackers.token = Some(token.tracker());
         self
@@ -135,7 +135,7 @@ impl FiberBuilder {
     /// Spawns on the current runtime.
     ///
     /// # Panics
-    /// Outside a fiber; when the worker does not exist.
+    /// Panics outside a fiber, and if the chosen worker does not exist.
     #[track_caller]
     pub fn spawn<F, T>(self, body: F) -> JoinHandle<T>
     where
@@ -155,7 +155,7 @@ impl FiberBuilder {
     /// Spawns on the calling worker. So neither the closure nor its result need be `Send`.
     ///
     /// # Panics
-    /// Outside a fiber; when another worker was asked for.
+    /// Panics outside a fiber, and if another worker was chosen.
     #[track_caller]
     pub fn spawn_local<F, T>(self, body: F) -> JoinHandle<T>
     where
@@ -179,7 +179,7 @@ impl FiberBuilder {
     /// Spawns for `spawner`, where the settings say.
     ///
     /// # Panics
-    /// When the worker does not exist.
+    /// Panics when the worker does not exist.
     #[track_caller]
     #[inline]
     pub(crate) fn spawn_by<F, T>(mut self, spawner: &Spawner<'_>, body: F) -> JoinHandle<T>
@@ -191,7 +191,7 @@ impl FiberBuilder {
             Spawner::Worker(worker) => worker.shared(),
             Spawner::Outside(shared) => shared,
         });
-        // SAFETY: the bounds of this function.
+        // SAFETY: the bounds of this function make the spawn sound.
         unsafe { spawn_unchecked(spawner, self.options, placement, body) }
     }
 

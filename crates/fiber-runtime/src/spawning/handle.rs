@@ -20,7 +20,7 @@ impl Handle {
     /// The runtime of the calling fiber.
     ///
     /// # Panics
-    /// Outside a fiber.
+    /// Panics outside a fiber.
     #[track_caller]
     pub fn current() -> Handle {
         Handle::try_current().expect("Handle::current() is called in a fiber")
@@ -46,7 +46,7 @@ impl Handle {
     /// Spawns a fiber on worker `worker`.
     ///
     /// # Panics
-    /// When that worker does not exist.
+    /// Panics when that worker does not exist.
     #[track_caller]
     pub fn spawn_on<F, T>(&self, worker: usize, body: F) -> JoinHandle<T>
     where
@@ -59,7 +59,7 @@ impl Handle {
     /// Spawns a fiber with settings.
     ///
     /// # Panics
-    /// When the worker asked for does not exist.
+    /// Panics when the worker asked for does not exist.
     #[track_caller]
     pub fn spawn_with<F, T>(&self, builder: FiberBuilder, body: F) -> JoinHandle<T>
     where
@@ -75,13 +75,13 @@ impl Handle {
         self.shared.ports().len()
     }
 
-    /// Whether both are of the same runtime.
+    /// Whether both handles belong to the same runtime.
     #[cfg(feature = "io_manager")]
     pub(crate) fn is_of(&self, other: &Handle) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
 
-    /// As [`Runtime::stop_token`](crate::Runtime::stop_token).
+    /// Works as [`Runtime::stop_token`](crate::Runtime::stop_token).
     pub fn stop_token(&self) -> CancelToken {
         stop_token_of(&self.shared).child_token()
     }
@@ -110,8 +110,8 @@ where
     builder.spawn_by(&Spawner::Outside(shared), body)
 }
 
-/// The token that is cancelled when the runtime begins to stop. Its children are handed out: to
-/// cancel one stops nothing.
+/// Returns the token that is cancelled when the runtime begins to stop. Programs get only its
+/// children, so cancelling one of those does not stop the runtime.
 pub(crate) fn stop_token_of(shared: &Shared) -> &CancelToken {
     shared.stop_token().downcast_ref().expect("a runtime has a stop token")
 }

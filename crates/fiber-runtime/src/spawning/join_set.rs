@@ -30,7 +30,7 @@ use crate::spin::Spin;
 /// # });
 /// ```
 pub struct JoinSet<T> {
-    /// By the fibers' numbers.
+    /// The handles of the fibers, by their numbers.
     handles: BTreeMap<u64, JoinHandle<T>>,
     core: Arc<SetCore>,
 }
@@ -57,7 +57,7 @@ impl<T> JoinSet<T> {
     /// Spawns a fiber into the set; see [`spawn`](crate::spawn).
     ///
     /// # Panics
-    /// Outside a fiber: use [`spawn_in`](JoinSet::spawn_in) there.
+    /// Panics outside a fiber: use [`spawn_in`](JoinSet::spawn_in) there.
     #[track_caller]
     pub fn spawn<F>(&mut self, body: F) -> Fiber
     where
@@ -67,10 +67,10 @@ impl<T> JoinSet<T> {
         self.spawn_with(FiberBuilder::new(), body)
     }
 
-    /// As [`spawn`](JoinSet::spawn), with settings.
+    /// Works as [`spawn`](JoinSet::spawn), with settings.
     ///
     /// # Panics
-    /// Outside a fiber; when the worker asked for does not exist.
+    /// Panics outside a fiber, and if the chosen worker does not exist.
     #[track_caller]
     pub fn spawn_with<F>(&mut self, builder: FiberBuilder, body: F) -> Fiber
     where
@@ -81,10 +81,10 @@ impl<T> JoinSet<T> {
         self.insert(handle)
     }
 
-    /// As [`spawn_with`](JoinSet::spawn_with), on a runtime; from anywhere.
+    /// Works as [`spawn_with`](JoinSet::spawn_with), on a runtime; from anywhere.
     ///
     /// # Panics
-    /// When the worker asked for does not exist.
+    /// Panics when the worker asked for does not exist.
     #[track_caller]
     pub fn spawn_in<F>(&mut self, runtime: &Handle, builder: FiberBuilder, body: F) -> Fiber
     where
@@ -98,7 +98,7 @@ impl<T> JoinSet<T> {
     /// Spawns a fiber on the calling worker; see [`spawn_local`](crate::spawn_local).
     ///
     /// # Panics
-    /// Outside a fiber.
+    /// Panics outside a fiber.
     #[track_caller]
     pub fn spawn_local<F>(&mut self, body: F) -> Fiber
     where
@@ -134,13 +134,13 @@ impl<T> JoinSet<T> {
         self.next(None).map(|(_, result)| result)
     }
 
-    /// As [`join_next`](JoinSet::join_next), and says which fiber it was by its number.
+    /// Works as [`join_next`](JoinSet::join_next), and says which fiber it was by its number.
     pub fn join_next_with_id(&mut self) -> Option<(u64, Result<T, JoinError>)> {
         self.next(None)
     }
 
-    /// As [`join_next`](JoinSet::join_next), at most until `deadline`. `None`: the set is empty,
-    /// which [`is_empty`](JoinSet::is_empty) shows, or time is up.
+    /// Works as [`join_next`](JoinSet::join_next), at most until `deadline`. `None`: the set is
+    /// empty, which [`is_empty`](JoinSet::is_empty) shows, or time is up.
     pub fn join_next_until(&mut self, deadline: Instant) -> Option<Result<T, JoinError>> {
         self.next(Some(deadline)).map(|(_, result)| result)
     }
@@ -165,7 +165,8 @@ impl<T> JoinSet<T> {
 
     /// Lets every fiber run on without the set.
     pub fn detach_all(&mut self) {
-        // A new core: those that leave must not report to a set that no longer knows them.
+        // The set gets a new core, because the detached fibers must not report to a set that no
+        // longer knows them.
         let left = std::mem::take(self);
         left.into_handles().into_values().for_each(JoinHandle::detach);
     }
@@ -181,7 +182,7 @@ impl<T> JoinSet<T> {
                 Some(id) => (Some(id), state.waiting.take()),
                 None => (None, state.waiting.replace(Waiter::current())),
             });
-            // Dropped outside the lock.
+            // This is dropped outside the lock.
             drop(before);
             if let Some(id) = done {
                 return Some((id, self.take(id)));

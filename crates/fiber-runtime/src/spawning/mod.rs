@@ -32,7 +32,7 @@ use crate::engine::fiber::JoinHandle;
 /// the whole condition and the remedies.
 ///
 /// # Panics
-/// Outside a fiber: use [`Runtime::spawn`](crate::Runtime::spawn) or
+/// Panics outside a fiber: use [`Runtime::spawn`](crate::Runtime::spawn) or
 /// [`Handle::spawn`](crate::Handle::spawn) there.
 #[track_caller]
 #[inline]
@@ -48,7 +48,7 @@ where
 /// thread-locals see [`spawn`].
 ///
 /// # Panics
-/// Outside a fiber.
+/// Panics outside a fiber.
 #[track_caller]
 #[inline]
 pub fn spawn_local<F, T>(body: F) -> JoinHandle<T>
@@ -62,7 +62,7 @@ where
 /// Spawns a fiber on worker `worker` of the current runtime. For thread-locals see [`spawn`].
 ///
 /// # Panics
-/// Outside a fiber; when that worker does not exist.
+/// Panics outside a fiber, and if that worker does not exist.
 #[track_caller]
 #[inline]
 pub fn spawn_on<F, T>(worker: usize, body: F) -> JoinHandle<T>

@@ -8,8 +8,8 @@
 //!     go on                return, go on with the panic, or end
 //! ```
 //!
-//! Whether a fiber is over is what its tracker counts, not its handle: a leaked handle blocks no
-//! caller, and its result is then never dropped.
+//! The scope learns of a fiber's end from its tracker, and not from its handle. So a leaked handle
+//! blocks no caller, and its result is just never dropped.
 
 use std::any::Any;
 use std::fmt;
@@ -83,9 +83,10 @@ use crate::spin::Spin;
 /// ```
 ///
 /// # Panics
-/// With the panic of the body or of an unjoined child; outside a fiber (enter the runtime with
-/// [`Runtime::block_on`](crate::Runtime::block_on), whose closure may borrow as well); in a
-/// destructor while its fiber unwinds, where waiting for other fibers would be waiting for ever.
+/// Panics if the body panics, or a child that was not joined. Panics outside a fiber: enter the
+/// runtime with [`Runtime::block_on`](crate::Runtime::block_on), whose closure may borrow as well.
+/// Also panics in a destructor while its fiber unwinds, where a wait for other fibers would never
+/// end.
 #[track_caller]
 pub fn scope<'env, F, T>(body: F) -> T
 where
@@ -96,7 +97,8 @@ where
     let shared = shared.expect("fiber_runtime::scope is called in a fiber");
     let core = Arc::new(ScopeCore { state: Spin::new(State::default()), panics: AtomicUsize::new(0) });
     let scope = Scope { core, shared, scope: PhantomData, env: PhantomData };
-    // Rule R5 of soundness. Unwind safety is the caller's: the panic goes on.
+    // The scope must wait for its fibers also after a panic (rule R5 of the soundness rules). The
+    // panic goes on afterwards, so the caller is responsible for unwind safety.
     let result = catch_unwind(AssertUnwindSafe(|| body(&scope)));
     if result.is_err() {
         scope.cancel();
@@ -119,7 +121,7 @@ where
 pub struct Scope<'scope, 'env: 'scope> {
     core: Arc<ScopeCore>,
     shared: SharedRef,
-    /// Invariant in both: neither lifetime may be shortened or lengthened.
+    /// The type is invariant in both lifetimes, so neither may be shortened or lengthened.
     scope: PhantomData<&'scope mut &'scope ()>,
     env: PhantomData<&'env mut &'env ()>,
 }
@@ -147,10 +149,10 @@ impl<'scope> Scope<'scope, '_> {
         self.spawn_with(FiberBuilder::new(), body)
     }
 
-    /// As [`spawn`](Scope::spawn), with settings.
+    /// Works as [`spawn`](Scope::spawn), with settings.
     ///
     /// # Panics
-    /// When the worker asked for does not exist.
+    /// Panics when the worker asked for does not exist.
     #[track_caller]
     pub fn spawn_with<F, T>(&'scope self, builder: FiberBuilder, body: F) -> ScopedJoinHandle<'scope, T>
     where
@@ -163,8 +165,8 @@ impl<'scope> Scope<'scope, '_> {
         let here = Worker::with_current(|worker| Arc::ptr_eq(worker.shared_ref(), shared));
         if here == Some(true) {
             Worker::with_current(|worker| {
-                // SAFETY: the bounds of this function; the scope waits for the fiber's end before
-                // `'scope` does.
+                // SAFETY: the bounds of this function make the spawn sound; the scope waits for the
+                // fiber's end before `'scope` does.
                 unsafe { self.spawn_unchecked(&Spawner::Worker(worker), options, placement, body) }
             })
             .expect("the worker was there just now")
@@ -174,11 +176,11 @@ impl<'scope> Scope<'scope, '_> {
         }
     }
 
-    /// As [`spawn`](Scope::spawn), on the calling worker; neither the closure nor its result need
-    /// be `Send`.
+    /// Works as [`spawn`](Scope::spawn), on the calling worker; neither the closure nor its result
+    /// need be `Send`.
     ///
     /// # Panics
-    /// On a thread that is not a worker of the scope's runtime.
+    /// Panics on a thread that is not a worker of the scope's runtime.
     #[track_caller]
     pub fn spawn_local<F, T>(&'scope self, body: F) -> ScopedJoinHandle<'scope, T>
     where
@@ -219,7 +221,8 @@ impl<'scope> Scope<'scope, '_> {
     }
 
     /// # Safety
-    /// As for [`spawn_unchecked`], with `'scope` for the time until which borrows last.
+    /// The conditions of [`spawn_unchecked`] apply, with `'scope` for the time until which borrows
+    /// last.
     unsafe fn spawn_unchecked<F, T>(
         &'scope self,
         spawner: &Spawner<'_>,
@@ -239,7 +242,7 @@ impl<'scope> Scope<'scope, '_> {
                 resume_unwind(payload)
             }
         };
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         let handle = unsafe { spawn_unchecked(spawner, options, placement, body) };
         ScopedJoinHandle { handle, core: self.core.clone(), scope: PhantomData }
     }
@@ -250,7 +253,7 @@ impl ScopeCore {
         self.state.lock(|state| state.members.cancel()).iter().for_each(Fiber::cancel);
     }
 
-    /// A fiber unwinds with `payload`.
+    /// Records that a fiber of the scope unwinds with `payload`.
     fn note_end(&self, payload: &(dyn Any + Send)) {
         if !cancel::is_cancellation(payload) {
             // Relaxed: the end of the fiber, which the scope waits for, orders it.
@@ -258,13 +261,13 @@ impl ScopeCore {
         }
     }
 
-    /// Returns when every fiber has ended. True: the caller is to end, and the fibers were
-    /// cancelled for that.
+    /// Waits until every fiber has ended. Returns true if the caller must unwind, in which case the
+    /// fibers have been cancelled.
     fn wait_for_all(&self) -> bool {
         let mut shield = None;
         let all_ended = || {
             self.state.lock(|state| {
-                // Stored each time: a waiter is used up by its wake.
+                // The waiter is stored again each time, because a wake takes it out.
                 state.waiting = (!state.members.is_empty()).then(Waiter::current);
                 state.members.is_empty()
             })
@@ -317,10 +320,10 @@ pub struct ScopedJoinHandle<'scope, T> {
 }
 
 impl<T> ScopedJoinHandle<'_, T> {
-    /// As [`JoinHandle::join`]. A panic that comes out here no longer makes the scope panic.
+    /// Works as [`JoinHandle::join`]. A panic that comes out here no longer makes the scope panic.
     ///
     /// # Errors
-    /// As [`JoinHandle::join`].
+    /// Fails as [`JoinHandle::join`] does.
     #[track_caller]
     pub fn join(self) -> Result<T, JoinError> {
         let result = self.handle.join();
@@ -328,10 +331,10 @@ impl<T> ScopedJoinHandle<'_, T> {
         result
     }
 
-    /// As [`JoinHandle::join_until`].
+    /// Works as [`JoinHandle::join_until`].
     ///
     /// # Errors
-    /// The handle, when time is up.
+    /// Returns the handle if the deadline passes.
     #[track_caller]
     pub fn join_until(self, deadline: Instant) -> Result<Result<T, JoinError>, Self> {
         let ScopedJoinHandle { handle, core, scope } = self;
@@ -344,10 +347,10 @@ impl<T> ScopedJoinHandle<'_, T> {
         }
     }
 
-    /// As [`JoinHandle::join_timeout`].
+    /// Works as [`JoinHandle::join_timeout`].
     ///
     /// # Errors
-    /// The handle, when time is up.
+    /// Returns the handle if the timeout expires.
     #[track_caller]
     pub fn join_timeout(self, timeout: Duration) -> Result<Result<T, JoinError>, Self> {
         match crate::time::now().checked_add(timeout) {
@@ -356,12 +359,12 @@ impl<T> ScopedJoinHandle<'_, T> {
         }
     }
 
-    /// As [`JoinHandle::is_finished`].
+    /// Works as [`JoinHandle::is_finished`].
     pub fn is_finished(&self) -> bool {
         self.handle.is_finished()
     }
 
-    /// As [`JoinHandle::cancel`].
+    /// Works as [`JoinHandle::cancel`].
     pub fn cancel(&self) {
         self.handle.cancel();
     }
@@ -372,7 +375,8 @@ impl<T> ScopedJoinHandle<'_, T> {
     }
 }
 
-/// The result was seen.
+/// Records that a join has returned this result, so that a panic in it does not make the scope
+/// panic.
 fn observe<T>(core: &ScopeCore, result: &Result<T, JoinError>) {
     if matches!(result, Err(JoinError::Panicked(_))) {
         core.panics.fetch_sub(1, Ordering::Relaxed);

@@ -62,8 +62,8 @@ impl CancelToken {
         let child = CancelToken::new();
         let cancelled = self.core.state.lock(|state| {
             if state.children.len() == state.children.capacity() {
-                // Before it grows: dead children make room, so that it holds at most twice the
-                // living.
+                // Dropped children are removed before the list grows, so that it holds at most
+                // twice as many as are alive.
                 state.children.retain(|child| child.strong_count() > 0);
                 let living = state.children.len();
                 state.children.reserve(living.max(4));
@@ -77,16 +77,16 @@ impl CancelToken {
         child
     }
 
-    /// Cancels: bound fibers ([`Fiber::cancel`]), children, and waiters. The second time it does
-    /// nothing.
+    /// Cancels the bound fibers ([`Fiber::cancel`]) and the children, and wakes the waiters. A
+    /// second call does nothing.
     pub fn cancel(&self) {
         let mut found = vec![self.core.clone()];
-        // A list and no recursion: chains of children may be long.
+        // The loop uses a list instead of recursion, because chains of children may be long.
         while let Some(core) = found.pop() {
             if core.cancelled.swap(true, Ordering::SeqCst) {
                 continue;
             }
-            // Later registrations are made under this lock and then sees the flag.
+            // A later registration takes this lock, and then sees the flag.
             let (fibers, children) =
                 core.state.lock(|state| (state.members.cancel(), std::mem::take(&mut state.children)));
             fibers.iter().for_each(Fiber::cancel);
@@ -104,7 +104,7 @@ impl CancelToken {
     /// For code that computes: call `token.check()?` from time to time.
     ///
     /// # Errors
-    /// The token was cancelled.
+    /// Fails if the token was cancelled.
     pub fn check(&self) -> Result<(), Cancelled> {
         if self.is_cancelled() { Err(Cancelled) } else { Ok(()) }
     }
@@ -115,7 +115,8 @@ impl CancelToken {
         debug_assert!(cancelled, "a wait without a deadline ends with the word");
     }
 
-    /// Waits until the token is cancelled, at most until `deadline`. True: it was.
+    /// Waits until the token is cancelled, at most until `deadline`. Returns whether it was
+    /// cancelled.
     pub fn cancelled_until(&self, deadline: Instant) -> bool {
         self.wait(Some(deadline))
     }
@@ -129,9 +130,10 @@ impl CancelToken {
         self.said().wait_deadline("cancel token", deadline)
     }
 
-    /// A wait for the word, which is over at once if it was said.
+    /// Returns a wait for the cancellation, which ends at once if the token is cancelled already.
     fn said(&self) -> Notified<'_> {
-        // In this order: either the flag is seen, or the notification after it is.
+        // The wait is registered before the flag is read. So either the flag is seen, or the
+        // notification that follows it.
         let said = self.core.said.notified();
         if self.is_cancelled() { said.already() } else { said }
     }

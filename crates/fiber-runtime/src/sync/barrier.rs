@@ -9,7 +9,7 @@ use super::wait::{Enter, WaitList, Waited, Wakes, wait};
 /// Lets a number of fibers and threads meet, again and again.
 ///
 /// Callers wait; the last one lets all go and is the leader of the round. The next round begins at
-/// once. A caller that is cancelled or gives up has not come: the others wait for one more.
+/// once. A caller that is cancelled or times out does not count, so the others wait for one more.
 ///
 /// ```
 /// use fiber_runtime::sync::Barrier;
@@ -58,7 +58,7 @@ impl Barrier {
     /// A barrier at which `parties` meet.
     ///
     /// # Panics
-    /// If `parties` is zero.
+    /// Panics if `parties` is zero.
     pub const fn new(parties: usize) -> Self {
         assert!(parties > 0, "a barrier needs at least one party");
         Self { parties, state: Spin::new(State { waiting: 0, waiters: WaitList::new() }) }
@@ -69,8 +69,8 @@ impl Barrier {
         self.wait_deadline(None).expect("a wait without a deadline ends with the round")
     }
 
-    /// As [`Barrier::wait`], at most until `deadline`. `None` if the others have not come by then;
-    /// the round is one short again.
+    /// Works as [`Barrier::wait`], at most until `deadline`. Returns `None` if the others have not
+    /// come by then, and the caller then no longer counts for the round.
     pub fn wait_until(&self, deadline: Instant) -> Option<BarrierWaitResult> {
         self.wait_deadline(Some(deadline))
     }
@@ -103,7 +103,8 @@ impl Barrier {
             },
             || {},
             |state, notified, (), _| {
-                // The round of a caller that was let go is over; it cannot be made undone.
+                // A caller that was already released belongs to a finished round, so it is not
+                // counted out.
                 if !notified {
                     state.waiting -= 1;
                 }

@@ -47,7 +47,7 @@ pub enum TryRecvError {
     /// There is no new value now.
     #[error("receiving from a broadcast without a new value")]
     Empty,
-    /// As [`RecvError`].
+    /// Values were missed, or the channel is closed.
     #[error(transparent)]
     Other(#[from] RecvError),
 }
@@ -58,7 +58,7 @@ pub enum RecvTimeoutError {
     /// Nothing came until the deadline.
     #[error("receiving from a broadcast timed out")]
     Timeout,
-    /// As [`RecvError`].
+    /// Values were missed, or the channel is closed.
     #[error(transparent)]
     Other(#[from] RecvError),
 }
@@ -66,7 +66,7 @@ pub enum RecvTimeoutError {
 /// A channel that keeps at most `capacity` values.
 ///
 /// # Panics
-/// If `capacity` is zero.
+/// Panics if `capacity` is zero.
 pub fn channel<T: Clone>(capacity: usize) -> (Sender<T>, Receiver<T>) {
     assert!(capacity > 0, "a broadcast needs room for at least one value");
     let state = State {
@@ -132,8 +132,8 @@ impl<T> State<T> {
         if slot.unread > 0 {
             return Some(Ok(Arc::clone(&slot.value)));
         }
-        // All receivers have seen this one, and so everything before it, of which nothing is left:
-        // it is the first.
+        // Every receiver has seen this value, and so all earlier ones, which are gone. So it is the
+        // first slot.
         let slot = self.slots.pop_front().expect("the slot that was read is the first");
         self.first += 1;
         Some(Ok(slot.value))
@@ -150,7 +150,7 @@ impl<T: Clone> Sender<T> {
     /// Sends `value` to every receiver there is now, and returns how many they are. It never waits.
     ///
     /// # Errors
-    /// There is no receiver; the value is returned.
+    /// Fails if there is no receiver; the value is returned.
     pub fn send(&self, value: T) -> Result<usize, SendError<T>> {
         let mut wakes = Wakes::new();
         let value = Arc::new(value);
@@ -170,7 +170,7 @@ impl<T: Clone> Sender<T> {
         wakes.wake();
         match sent {
             Ok((receivers, oldest)) => {
-                // Dropped outside the lock.
+                // This is dropped outside the lock.
                 drop(oldest);
                 Ok(receivers)
             }
@@ -209,7 +209,7 @@ impl<T: Clone> Receiver<T> {
     /// Waits for the next value.
     ///
     /// # Errors
-    /// Values were missed, or all senders are gone and everything they sent was received.
+    /// Fails if values were missed, or all senders are gone and everything they sent was received.
     pub fn recv(&mut self) -> Result<T, RecvError> {
         self.recv_deadline(None).map_err(|error| match error {
             RecvTimeoutError::Other(error) => error,
@@ -220,7 +220,7 @@ impl<T: Clone> Receiver<T> {
     /// Waits for the next value until `deadline`.
     ///
     /// # Errors
-    /// As [`Receiver::recv`], or nothing came in time.
+    /// Fails as [`Receiver::recv`] does, or if nothing came in time.
     pub fn recv_until(&mut self, deadline: Instant) -> Result<T, RecvTimeoutError> {
         self.recv_deadline(Some(deadline))
     }
@@ -228,7 +228,7 @@ impl<T: Clone> Receiver<T> {
     /// Takes the next value if there is one.
     ///
     /// # Errors
-    /// As [`Receiver::recv`], or there is none now.
+    /// Fails as [`Receiver::recv`] does, or if there is none now.
     pub fn try_recv(&mut self) -> Result<T, TryRecvError> {
         let position = Cell::from_mut(&mut self.position);
         match self.shared.lock(|state| state.look(position)) {
@@ -352,7 +352,7 @@ impl<T> Drop for Receiver<T> {
             state.first += count as u64;
             state.slots.drain(..count).collect()
         });
-        // Dropped outside the lock.
+        // This is dropped outside the lock.
         drop(seen_by_all);
     }
 }

@@ -65,7 +65,7 @@ pub use iter::{IntoIter, Iter};
 /// A channel that holds at most `capacity` values.
 ///
 /// # Panics
-/// If `capacity` is zero.
+/// Panics if `capacity` is zero.
 pub fn bounded<T>(capacity: usize) -> (Sender<T>, Receiver<T>) {
     assert!(capacity > 0, "a channel needs room for at least one value");
     channel(capacity)
@@ -112,7 +112,7 @@ impl<T> Sender<T> {
     /// Sends `value`, waiting for room.
     ///
     /// # Errors
-    /// The receivers are gone; the value comes back.
+    /// Fails if the receivers are gone; the value comes back.
     #[inline]
     pub fn send(&self, value: T) -> Result<(), SendError<T>> {
         self.send_deadline(value, None).map_err(|refused| match refused {
@@ -123,7 +123,7 @@ impl<T> Sender<T> {
     /// Sends `value`, waiting for room until `deadline`.
     ///
     /// # Errors
-    /// The receivers are gone or there was no room in time; the value is returned.
+    /// Fails if the receivers are gone or there was no room in time; the value is returned.
     pub fn send_until(&self, value: T, deadline: Instant) -> Result<(), SendTimeoutError<T>> {
         self.send_deadline(value, Some(deadline))
     }
@@ -131,7 +131,7 @@ impl<T> Sender<T> {
     /// Sends `value` if there is room now.
     ///
     /// # Errors
-    /// There is no room or no receiver; the value is returned.
+    /// Fails if there is no room or no receiver; the value is returned.
     #[inline]
     pub fn try_send(&self, value: T) -> Result<(), TrySendError<T>> {
         let woken = self.shared.lock(|state| {
@@ -217,8 +217,8 @@ impl<T> Receiver<T> {
     /// Waits for the next value.
     ///
     /// # Errors
-    /// All senders are gone and everything they sent was received.
-    // Inlined wherever it is called: see `fiber::park`.
+    /// Fails if all senders are gone and everything they sent was received.
+    // This is inlined into every caller. `fiber::park` explains why.
     #[inline(always)]
     pub fn recv(&self) -> Result<T, RecvError> {
         let mut received = None;
@@ -230,7 +230,7 @@ impl<T> Receiver<T> {
     /// Waits for the next value until `deadline`.
     ///
     /// # Errors
-    /// As [`Receiver::recv`], or nothing came in time.
+    /// Fails as [`Receiver::recv`] does, or if nothing came in time.
     pub fn recv_until(&self, deadline: Instant) -> Result<T, RecvTimeoutError> {
         let mut received = None;
         self.recv_deadline(1, Some(deadline), |value| received = Some(value))?;
@@ -240,7 +240,7 @@ impl<T> Receiver<T> {
     /// Takes the next value if there is one.
     ///
     /// # Errors
-    /// There is none now, or there will never be.
+    /// Fails if the channel is empty. The error says whether a value may still come.
     pub fn try_recv(&self) -> Result<T, TryRecvError> {
         let mut received = None;
         match self.try_take(1, |value| received = Some(value)) {
@@ -254,15 +254,15 @@ impl<T> Receiver<T> {
     /// The count is not zero (unless `max` is).
     ///
     /// # Errors
-    /// As [`Receiver::recv`].
+    /// Fails as [`Receiver::recv`] does.
     pub fn recv_many(&self, out: &mut Vec<T>, max: usize) -> Result<usize, RecvError> {
         self.recv_deadline(max, None, |value| out.push(value)).map_err(|_| RecvError)
     }
 
-    /// As [`Receiver::recv_many`], waiting for the first value until `deadline`.
+    /// Works as [`Receiver::recv_many`], waiting for the first value until `deadline`.
     ///
     /// # Errors
-    /// As [`Receiver::recv_until`].
+    /// Fails as [`Receiver::recv_until`] does.
     pub fn recv_many_until(
         &self,
         out: &mut Vec<T>,
@@ -353,8 +353,8 @@ impl<T> Receiver<T> {
                 }
                 Waited::Ready(None) => Err(RecvTimeoutError::Closed),
                 Waited::TimedOut(_) => Err(RecvTimeoutError::Timeout),
-                // The senders are gone or refused. What is still queued is promised, but may become
-                // free.
+                // The senders are gone or refused. The queued values are reserved for other
+                // receivers, but one of those may leave without its value.
                 Waited::Notified(_) => continue,
             };
         }

@@ -8,9 +8,9 @@ use super::{MutexGuard, Spin};
 /// A condition variable for [`super::Mutex`].
 ///
 /// Releasing the lock and starting to wait are one step: a notification sent by the next owner of
-/// the lock is not missed. Waiters are notified in order of arrival. A waiter does not wake for
-/// nothing, but by the time it has the lock again another may have changed the state, so the
-/// condition is looked at in a loop (or with [`Condvar::wait_while`]).
+/// the lock is not missed. Waiters are notified in order of arrival. There are no spurious
+/// wake-ups, but by the time it has the lock again another may have changed the state, so check the
+/// condition in a loop (or with [`Condvar::wait_while`]).
 ///
 /// ```
 /// use fiber_runtime::sync::{Condvar, Mutex};
@@ -40,8 +40,8 @@ impl Condvar {
         self.wait_deadline(guard, None).0
     }
 
-    /// As [`Condvar::wait`], but at most until `deadline`. The flag is true if the notification
-    /// came in time.
+    /// Works as [`Condvar::wait`], but at most until `deadline`. The flag is true if the
+    /// notification came in time.
     pub fn wait_until<'a, T: ?Sized>(
         &self,
         guard: MutexGuard<'a, T>,

@@ -14,8 +14,8 @@ use super::Spin;
 use super::wait::{Enter, WaitList, Waited, Wakeup, wait};
 
 const LOCKED: u32 = 1;
-/// There is a waiter, so the holder must take the slow way out. Changed only under the queue's
-/// lock.
+/// This bit says that there is a waiter, so an unlock must look into the queue. It changes only
+/// under the queue's lock.
 const WAITERS: u32 = 2;
 
 /// Mutual exclusion around a value.
@@ -50,7 +50,7 @@ unsafe impl<T: ?Sized + Send> Send for Mutex<T> {}
 // SAFETY: as above: sharing the lock moves the value between threads, which needs `T: Send`.
 unsafe impl<T: ?Sized + Send> Sync for Mutex<T> {}
 
-/// A waiter's standing in the queue.
+/// The state of a waiter in the queue.
 struct Turn {
     /// It was woken before and came too late.
     passed_over: bool,
@@ -115,7 +115,7 @@ impl<T: ?Sized> Mutex<T> {
         MutexGuard { mutex: self, value: PhantomData }
     }
 
-    /// False if the deadline passed first.
+    /// Waits for a lock that is held. Returns false if the deadline passes first.
     #[cold]
     fn lock_contended(&self, deadline: Option<Instant>) -> bool {
         let mut passed_over = false;

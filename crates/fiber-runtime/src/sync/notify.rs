@@ -11,7 +11,8 @@ use super::wait::{Enter, WaitList, Waited, Wakes, wait};
 ///
 /// [`Notify::notify_one`] wakes the waiter that has waited longest; without waiters, it leaves one
 /// permit, and the next wait returns at once. So "change the state, then `notify_one`" on one side
-/// and "look at the state, then wait" on the other cannot miss each other. Two permits are one.
+/// and "look at the state, then wait" on the other cannot miss each other. At most one permit is
+/// stored.
 ///
 /// [`Notify::notify_all`] wakes all waiters, in order, and leaves nothing behind. Code that wants
 /// to look first and must not miss a `notify_all` in between takes a [`Notified`] before looking:
@@ -71,7 +72,7 @@ impl State {
 }
 
 impl Notify {
-    /// Without a permit.
+    /// Returns a `Notify` without a permit.
     pub const fn new() -> Self {
         Self { state: Spin::new(State { permit: false, epoch: 0, waiters: WaitList::new() }) }
     }
@@ -93,7 +94,7 @@ impl Notify {
         wakes.wake();
     }
 
-    /// From now on no [`Notify::notify_all`] is missed.
+    /// Begins a wait, which sees every [`Notify::notify_all`] from now on.
     pub fn notified(&self) -> Notified<'_> {
         Notified { notify: self, epoch: self.state.lock(|state| state.epoch) }
     }
@@ -103,7 +104,7 @@ impl Notify {
         self.notified().wait();
     }
 
-    /// As [`Notify::wait`], at most until `deadline`. False if no notification came.
+    /// Works as [`Notify::wait`], at most until `deadline`. Returns false if no notification came.
     pub fn wait_until(&self, deadline: Instant) -> bool {
         self.notified().wait_until(deadline)
     }
@@ -114,8 +115,8 @@ impl Notify {
     }
 }
 
-/// A wait for a [`Notify`] that has begun, in that it sees every [`Notify::notify_all`] from its
-/// making on. A [`Notify::notify_one`] is left to real waiters until [`Notified::wait`].
+/// A wait for a [`Notify`] that sees every [`Notify::notify_all`] from its creation on. It takes
+/// part in [`Notify::notify_one`] only once [`Notified::wait`] is called.
 #[must_use = "it does nothing unless it is waited for"]
 pub struct Notified<'a> {
     notify: &'a Notify,
@@ -128,7 +129,8 @@ impl<'a> Notified<'a> {
         self.wait_deadline("notify", None);
     }
 
-    /// As [`Notified::wait`], at most until `deadline`. False if no notification came.
+    /// Works as [`Notified::wait`], at most until `deadline`. Returns false if no notification
+    /// came.
     pub fn wait_until(self, deadline: Instant) -> bool {
         self.wait_deadline("notify", Some(deadline))
     }
@@ -138,7 +140,7 @@ impl<'a> Notified<'a> {
         ListArm::new(Arm(self))
     }
 
-    /// As if all had been notified since it was made.
+    /// Returns a wait that ends at once, as if [`Notify::notify_all`] had been called.
     pub(crate) fn already(self) -> Self {
         Notified { epoch: self.epoch.wrapping_sub(1), ..self }
     }

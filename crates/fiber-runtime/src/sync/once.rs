@@ -1,4 +1,4 @@
-//! Doing something once, and values that are made once: what others wait for while one works.
+//! `Once`, `OnceCell` and `Lazy` run an initialisation once, while other callers wait for it.
 
 use std::cell::UnsafeCell;
 use std::fmt;
@@ -75,7 +75,7 @@ enum Step {
 }
 
 impl Once {
-    /// The routine has not run.
+    /// Returns a `Once` whose routine has not run.
     pub const fn new() -> Self {
         Self {
             phase: AtomicU8::new(INCOMPLETE),
@@ -86,8 +86,8 @@ impl Once {
     /// Runs `routine`, unless it or another has run; waits for one that is running.
     ///
     /// # Panics
-    /// If an earlier routine panicked, if `routine` does, or if this is called from within the
-    /// running routine.
+    /// Panics if an earlier routine panicked, if `routine` panics, or if this is called from within
+    /// the running routine.
     pub fn call_once(&self, routine: impl FnOnce()) {
         if !self.is_completed() {
             self.run(OnPanic::Poison, false, |_| {
@@ -97,10 +97,10 @@ impl Once {
         }
     }
 
-    /// As [`Once::call_once`], also after a routine that panicked.
+    /// Works as [`Once::call_once`], also after a routine that panicked.
     ///
     /// # Panics
-    /// If `routine` does, or if this is called from within the running routine.
+    /// Panics if `routine` panics, or if this is called from within the running routine.
     pub fn call_once_force(&self, routine: impl FnOnce(&OnceState)) {
         if !self.is_completed() {
             self.run(OnPanic::Poison, true, |poisoned| {
@@ -121,15 +121,16 @@ impl Once {
     /// Waits until a routine has run to its end, called by any fiber or thread.
     ///
     /// # Panics
-    /// If the routine panicked, or if this is called from within it.
+    /// Panics if the routine panicked, or if this is called from within it.
     pub fn wait(&self) {
         self.wait_deadline(None);
     }
 
-    /// As [`Once::wait`], at most until `deadline`. False if no routine has run by then.
+    /// Works as [`Once::wait`], at most until `deadline`. Returns false if no routine has run by
+    /// then.
     ///
     /// # Panics
-    /// As [`Once::wait`].
+    /// Panics as [`Once::wait`] does.
     pub fn wait_until(&self, deadline: Instant) -> bool {
         self.wait_deadline(Some(deadline))
     }
@@ -154,7 +155,7 @@ impl Once {
         }
     }
 
-    /// Runs `routine` if need be, which says whether it has done the job.
+    /// Runs `routine` unless one has completed. `routine` returns whether it has succeeded.
     #[cold]
     fn run(&self, on_panic: OnPanic, even_if_poisoned: bool, routine: impl FnOnce(bool) -> bool) {
         let me = Waiter::current();
@@ -181,7 +182,7 @@ impl Once {
 
     /// Runs the routine, as the runner, and ends the phase however it ends.
     fn run_now(&self, on_panic: OnPanic, routine: impl FnOnce() -> bool) {
-        // Unwind safety is the caller's: the unwinding goes on below.
+        // The panic is resumed below, so the caller is responsible for unwind safety.
         let done = catch_unwind(AssertUnwindSafe(routine));
         let phase = match &done {
             Ok(true) => COMPLETE,
@@ -292,10 +293,10 @@ impl<T> OnceCell<T> {
     /// Sets the value; waits for an initialisation that is in progress.
     ///
     /// # Errors
-    /// There is a value already; the new one is returned.
+    /// Fails if there is a value already; the new one is returned.
     ///
     /// # Panics
-    /// If called from within the initialisation.
+    /// Panics if called from within the initialisation.
     pub fn set(&self, value: T) -> Result<(), T> {
         let mut value = Some(value);
         self.get_or_init(|| value.take().expect("an initialisation runs once"));
@@ -306,7 +307,7 @@ impl<T> OnceCell<T> {
     /// progress.
     ///
     /// # Panics
-    /// If `init` panics, which leaves the cell as it was, or if called from within the
+    /// Panics if `init` panics, which leaves the cell as it was, or if called from within the
     /// initialisation.
     pub fn get_or_init(&self, init: impl FnOnce() -> T) -> &T {
         let value: Result<&T, std::convert::Infallible> = self.get_or_try_init(|| Ok(init()));
@@ -315,13 +316,14 @@ impl<T> OnceCell<T> {
         }
     }
 
-    /// As [`OnceCell::get_or_init`], with an `init` that may fail, which leaves the cell as it was.
+    /// Works as [`OnceCell::get_or_init`], with an `init` that may fail, which leaves the cell as
+    /// it was.
     ///
     /// # Errors
-    /// The error of `init`.
+    /// Returns the error of `init`.
     ///
     /// # Panics
-    /// As [`OnceCell::get_or_init`].
+    /// Panics as [`OnceCell::get_or_init`] does.
     pub fn get_or_try_init<E>(&self, init: impl FnOnce() -> Result<T, E>) -> Result<&T, E> {
         self.initialise(OnPanic::TryAgain, init)
     }
@@ -329,16 +331,16 @@ impl<T> OnceCell<T> {
     /// Waits until the value is set.
     ///
     /// # Panics
-    /// If called from within the initialisation.
+    /// Panics if called from within the initialisation.
     pub fn wait(&self) -> &T {
         self.once.wait();
         self.get().expect("the cell has a value once it is complete")
     }
 
-    /// As [`OnceCell::wait`], at most until `deadline`.
+    /// Works as [`OnceCell::wait`], at most until `deadline`.
     ///
     /// # Panics
-    /// As [`OnceCell::wait`].
+    /// Panics as [`OnceCell::wait`] does.
     pub fn wait_until(&self, deadline: Instant) -> Option<&T> {
         self.once.wait_until(deadline);
         self.get()
@@ -427,7 +429,7 @@ impl<T, F: Fn() -> T> Lazy<T, F> {
     /// The value, made now if it was not used before.
     ///
     /// # Panics
-    /// If the initialisation panics or has panicked, or if called from within it.
+    /// Panics if the initialisation panics or has panicked, or if called from within it.
     #[inline]
     pub fn force(this: &Self) -> &T {
         match this.cell.get() {

@@ -1,4 +1,4 @@
-//! One value, once: the reply to a request.
+//! A channel for a single value, such as the reply to a request.
 //!
 //! ```
 //! use fiber_runtime::sync::oneshot;
@@ -59,7 +59,7 @@ impl<T> Sender<T> {
     /// Sends the value. It never waits.
     ///
     /// # Errors
-    /// The receiver is gone; the value is returned.
+    /// Fails if the receiver is gone; the value is returned.
     pub fn send(self, value: T) -> Result<(), T> {
         // The receiver is woken when `self` drops.
         self.shared.lock(|state| {
@@ -81,7 +81,7 @@ impl<T> Receiver<T> {
     /// Waits for the value.
     ///
     /// # Errors
-    /// The sender is gone without having sent it.
+    /// Fails if the sender is gone without having sent it.
     pub fn recv(self) -> Result<T, RecvError> {
         self.recv_deadline(None).map_err(|_| RecvError)
     }
@@ -89,7 +89,8 @@ impl<T> Receiver<T> {
     /// Waits for the value until `deadline`. After a timeout the receiver can go on waiting.
     ///
     /// # Errors
-    /// The sender is gone without having sent it, or it came too late, or it was taken before.
+    /// Fails if the sender is gone without having sent it, or it came too late, or it was taken
+    /// before.
     pub fn recv_until(&self, deadline: Instant) -> Result<T, RecvTimeoutError> {
         self.recv_deadline(Some(deadline))
     }
@@ -97,7 +98,7 @@ impl<T> Receiver<T> {
     /// Takes the value if it is there.
     ///
     /// # Errors
-    /// It is not there yet, or never will be.
+    /// Fails if the value has not been sent. The error says whether it may still come.
     pub fn try_recv(&self) -> Result<T, TryRecvError> {
         match self.shared.lock(State::look) {
             Some(found) => found.map_err(|RecvError| TryRecvError::Closed),
@@ -105,7 +106,7 @@ impl<T> Receiver<T> {
         }
     }
 
-    /// A new channel in the memory of this one; `None` if its sender still has it.
+    /// Creates a new channel in the memory of this one. Returns `None` if the sender still exists.
     ///
     /// Where many short waits follow each other, keeping receivers saves allocating:
     ///

@@ -96,7 +96,7 @@ impl<T: ?Sized> RwLock<T> {
         RwLockReadGuard { lock: self, value: PhantomData }
     }
 
-    /// As [`RwLock::read`], at most until `deadline`.
+    /// Works as [`RwLock::read`], at most until `deadline`.
     pub fn read_until(&self, deadline: Instant) -> Option<RwLockReadGuard<'_, T>> {
         self.take(Kind::Read, Some(deadline)).then(|| RwLockReadGuard { lock: self, value: PhantomData })
     }
@@ -107,7 +107,7 @@ impl<T: ?Sized> RwLock<T> {
         RwLockWriteGuard { lock: self, value: PhantomData }
     }
 
-    /// As [`RwLock::write`], at most until `deadline`.
+    /// Works as [`RwLock::write`], at most until `deadline`.
     pub fn write_until(&self, deadline: Instant) -> Option<RwLockWriteGuard<'_, T>> {
         self.take(Kind::Write, Some(deadline)).then(|| RwLockWriteGuard { lock: self, value: PhantomData })
     }
@@ -131,7 +131,7 @@ impl<T: ?Sized> RwLock<T> {
         self.state.lock(|state| state.waiters.is_empty() && state.take(kind))
     }
 
-    /// False if the deadline passed first.
+    /// Waits for the lock. Returns false if the deadline passes first.
     fn take(&self, kind: Kind, deadline: Option<Instant>) -> bool {
         let waited = wait(
             (&self.state, |state| &mut state.waiters),

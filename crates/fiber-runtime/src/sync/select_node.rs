@@ -1,9 +1,9 @@
 //! `SelectNode`: a place in a wait queue for a `select!`, which waits in several queues at once.
 //!
 //! [`super::wait::wait`] owns the whole of a wait: it links a node, sleeps and unlinks. A `select!`
-//! sleeps once for many nodes, so here the steps are apart: sit down, be notified or not, leave.
-//! The caller that leaves learns whether the notification had arrived, and passes it on if it does
-//! not use it.
+//! sleeps once for many nodes, so here the steps are separate: the node is linked, is perhaps
+//! notified, and leaves. The caller that leaves learns whether the notification had arrived, and
+//! passes it on if it does not use it.
 //!
 //! `select!` notifies an arm, which takes the value when its fiber runs. The usual design, with one
 //! atomic claim for each `select!`, would slow down every other wake-up. An arm may find the value
@@ -15,7 +15,8 @@ use super::wait::{Node, WaitList};
 use crate::engine::waiter::Sleeper;
 use crate::primitive::Ordering;
 
-/// See the module's documentation. `P` is what the waker sees and may change, as in [`WaitList`].
+/// The node of one arm in a wait queue. `P` is the payload that the waker sees and may change, as
+/// in [`WaitList`].
 ///
 /// # Invariants
 /// While `taken`, the node was linked in one list and has not been looked at since: it is still
@@ -38,7 +39,7 @@ impl<P: Default> SelectNode<P> {
         Self { node: Node::new(P::default()), taken: Cell::new(false) }
     }
 
-    /// Whether there is anything to leave.
+    /// Whether the node has been linked, and has not left since.
     pub(super) fn is_taken(&self) -> bool {
         self.taken.get()
     }
@@ -51,8 +52,8 @@ impl<P: Default> SelectNode<P> {
     /// Waits in `list` from now on; `sleeper` is woken by its notification.
     ///
     /// # Safety
-    /// The select_node is not taken. It stays where it is, alive, until [`SelectNode::leave`] was
-    /// called with the same list, whose owner's lock is held in both calls.
+    /// The node is not taken. It stays where it is, alive, until [`SelectNode::leave`] was called
+    /// with the same list, whose owner's lock is held in both calls.
     pub(super) unsafe fn sit(&self, list: &mut WaitList<P>, sleeper: &Sleeper, payload: P, at_front: bool) {
         assert!(!self.taken.replace(true), "a select_node is taken once");
         // Relaxed: the node is not shared before it is linked, under the lock.
@@ -67,8 +68,7 @@ impl<P: Default> SelectNode<P> {
         }
     }
 
-    /// Ends the wait in `list`, under the lock of its owner. `None` if the select_node was not
-    /// taken.
+    /// Ends the wait in `list`, under the lock of its owner. `None` if the node was not taken.
     pub(super) fn leave(&self, list: &mut WaitList<P>) -> Option<Left<P>> {
         if !self.taken.replace(false) {
             return None;

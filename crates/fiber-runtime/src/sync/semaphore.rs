@@ -90,19 +90,19 @@ impl Semaphore {
         self.state.lock(|state| state.take(count)).then(|| Permit { semaphore: self, count })
     }
 
-    /// As [`Semaphore::acquire`], with a permit that may move into another fiber.
+    /// Works as [`Semaphore::acquire`], with a permit that may move into another fiber.
     pub fn acquire_owned(self: &Arc<Self>) -> OwnedPermit {
         self.acquire_many_owned(1)
     }
 
-    /// As [`Semaphore::acquire_many`], with permits that may move into another fiber.
+    /// Works as [`Semaphore::acquire_many`], with permits that may move into another fiber.
     pub fn acquire_many_owned(self: &Arc<Self>, count: usize) -> OwnedPermit {
         let taken = self.take(count, None);
         debug_assert!(taken, "a wait without a deadline ends with the permits");
         OwnedPermit { semaphore: Arc::clone(self), count }
     }
 
-    /// As [`Semaphore::acquire_many_owned`], at most until `deadline`.
+    /// Works as [`Semaphore::acquire_many_owned`], at most until `deadline`.
     pub fn acquire_many_owned_until(
         self: &Arc<Self>,
         count: usize,
@@ -111,12 +111,12 @@ impl Semaphore {
         self.take(count, Some(deadline)).then(|| OwnedPermit { semaphore: Arc::clone(self), count })
     }
 
-    /// As [`Semaphore::try_acquire`], with a permit that may move into another fiber.
+    /// Works as [`Semaphore::try_acquire`], with a permit that may move into another fiber.
     pub fn try_acquire_owned(self: &Arc<Self>) -> Option<OwnedPermit> {
         self.try_acquire_many_owned(1)
     }
 
-    /// As [`Semaphore::try_acquire_many`], with permits that may move into another fiber.
+    /// Works as [`Semaphore::try_acquire_many`], with permits that may move into another fiber.
     pub fn try_acquire_many_owned(self: &Arc<Self>, count: usize) -> Option<OwnedPermit> {
         self.state.lock(|state| state.take(count)).then(|| OwnedPermit { semaphore: Arc::clone(self), count })
     }
@@ -145,8 +145,8 @@ impl Semaphore {
             },
             || {},
             |state, notified, _, wakes| {
-                // Also without permits to return: a waiter that leaves may have held up those
-                // behind it.
+                // This runs also without permits to return, because a waiter that leaves may have
+                // held up those after it.
                 state.give_back(if notified { count } else { 0 }, wakes);
             },
         );

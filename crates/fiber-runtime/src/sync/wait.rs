@@ -50,7 +50,8 @@ impl Wakeup {
     }
 }
 
-/// Several of those. Usually none is left to do, so an empty one is cheap to make and to drop.
+/// Several wake-ups that are due once a lock is released. Usually there is none, so an empty value
+/// is cheap to create and to drop.
 pub(super) struct Wakes {
     first: Option<Waiter>,
     #[expect(
@@ -256,7 +257,7 @@ pub(super) enum Enter<R> {
     Ready(R),
     /// Wait behind all others.
     Back,
-    /// Wait before all others: a waiter that was woken and came too late.
+    /// Wait before all others, because this waiter was woken before and came too late.
     Front,
 }
 
@@ -280,7 +281,8 @@ pub(super) type ListOf<S, P> = fn(&mut S) -> &mut WaitList<P>;
 ///   or by cancellation. Its flag says that the notification had arrived (only by cancellation) and
 ///   must be passed on.
 ///
-/// Inlined, as everything between a fiber's call and the switch: see `park::switch`.
+/// This is inlined, like all code between a fiber's call and the switch. `park::switch` explains
+/// why.
 #[inline(always)]
 pub(super) fn wait<S, P, R>(
     (lock, list): (&Spin<S>, ListOf<S, P>),
@@ -331,8 +333,8 @@ pub(super) fn wait<S, P, R>(
     if notified { Waited::Notified(payload) } else { Waited::TimedOut(payload) }
 }
 
-/// The waiter's deadline has passed, or its fiber was cancelled: takes it out of the list, or finds
-/// that a notification came first (true).
+/// Unlinks a waiter whose deadline has passed, or whose fiber was cancelled. Returns true if a
+/// notification had come first.
 #[cold]
 fn leave<S, P>(
     lock: &Spin<S>,

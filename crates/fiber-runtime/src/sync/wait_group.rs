@@ -54,7 +54,7 @@ impl WaitGroup {
     /// Counts one task out.
     ///
     /// # Panics
-    /// If no task is counted in.
+    /// Panics if no task is counted in.
     pub fn done(&self) {
         let mut wakes = Wakes::new();
         let counted = self.state.lock(|state| {
@@ -80,8 +80,8 @@ impl WaitGroup {
         self.wait_deadline(None);
     }
 
-    /// As [`WaitGroup::wait`], at most until `deadline`. False if tasks were still in progress
-    /// then.
+    /// Works as [`WaitGroup::wait`], at most until `deadline`. Returns false if tasks were still in
+    /// progress then.
     pub fn wait_until(&self, deadline: Instant) -> bool {
         self.wait_deadline(Some(deadline))
     }

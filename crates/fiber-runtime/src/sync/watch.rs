@@ -1,4 +1,5 @@
-//! The newest of a value: one sets it, many see the latest and learn that it has changed.
+//! A channel that holds only its latest value. Receivers read that value, and learn when it has
+//! changed.
 //!
 //! ```
 //! use fiber_runtime::sync::watch;
@@ -125,7 +126,7 @@ impl<T> Sender<T> {
     /// Sets the value and notifies the receivers.
     ///
     /// # Errors
-    /// There is no receiver; the value is returned and the old one stays.
+    /// Fails if there is no receiver; the value is returned and the old one stays.
     pub fn send(&self, value: T) -> Result<(), SendError<T>> {
         if self.is_closed() {
             return Err(SendError(value));
@@ -194,7 +195,8 @@ impl<T> Sender<T> {
         self.closed_deadline(None);
     }
 
-    /// As [`Sender::closed`], at most until `deadline`. False if there are receivers still.
+    /// Works as [`Sender::closed`], at most until `deadline`. Returns false if there are receivers
+    /// still.
     pub fn closed_until(&self, deadline: Instant) -> bool {
         self.closed_deadline(Some(deadline))
     }
@@ -217,12 +219,12 @@ impl<T> Sender<T> {
 }
 
 impl<T> Receiver<T> {
-    /// The value, without taking note of it: a change that was not seen is still to be seen.
+    /// Borrows the value without marking it as seen.
     pub fn borrow(&self) -> Ref<'_, T> {
         self.shared.borrow()
     }
 
-    /// The value, which counts as seen.
+    /// Borrows the value, and marks it as seen.
     pub fn borrow_and_update(&mut self) -> Ref<'_, T> {
         let value = self.shared.borrow();
         // With the value locked for reading the version stays.
@@ -233,7 +235,7 @@ impl<T> Receiver<T> {
     /// Whether there is a value that this receiver has not seen.
     ///
     /// # Errors
-    /// There is none, and the senders are gone.
+    /// Fails if there is no new value and the senders are gone.
     pub fn has_changed(&self) -> Result<bool, RecvError> {
         self.shared.state.lock(|state| state.look(self.seen)).map_or(Ok(false), |found| found.map(|_| true))
     }
@@ -241,15 +243,15 @@ impl<T> Receiver<T> {
     /// Waits for a value that was not seen; it counts as seen then.
     ///
     /// # Errors
-    /// There is none, and the senders are gone.
+    /// Fails if there is no new value and the senders are gone.
     pub fn changed(&mut self) -> Result<(), RecvError> {
         self.changed_deadline(None).map_err(|_| RecvError)
     }
 
-    /// As [`Receiver::changed`], at most until `deadline`.
+    /// Works as [`Receiver::changed`], at most until `deadline`.
     ///
     /// # Errors
-    /// As [`Receiver::changed`], or there was no change in time.
+    /// Fails as [`Receiver::changed`] does, or if there was no change in time.
     pub fn changed_until(&mut self, deadline: Instant) -> Result<(), RecvTimeoutError> {
         self.changed_deadline(Some(deadline))
     }
@@ -257,15 +259,15 @@ impl<T> Receiver<T> {
     /// Waits until `condition` holds of the value, beginning with the present one.
     ///
     /// # Errors
-    /// The senders are gone, and it does not hold of the last value.
+    /// Fails if the senders are gone, and it does not hold of the last value.
     pub fn wait_for(&mut self, condition: impl FnMut(&T) -> bool) -> Result<Ref<'_, T>, RecvError> {
         self.wait_for_deadline(None, condition).map_err(|_| RecvError)
     }
 
-    /// As [`Receiver::wait_for`], at most until `deadline`.
+    /// Works as [`Receiver::wait_for`], at most until `deadline`.
     ///
     /// # Errors
-    /// As [`Receiver::wait_for`], or it did not hold in time.
+    /// Fails as [`Receiver::wait_for`] does, or if it did not hold in time.
     pub fn wait_for_until(
         &mut self,
         deadline: Instant,

@@ -1,4 +1,4 @@
-//! One wrapper a system call.
+//! The wrappers of the system calls, one for each.
 //!
 //! Safe wrappers take slices and plain numbers; the rest is `unsafe` and names its condition. Calls
 //! that exist only for the hooks take raw pointers, because that is what libc's callers hand over.
@@ -13,7 +13,7 @@ use super::raw::{check, syscall6};
 /// Lets another thread of the system run.
 pub(crate) fn sched_yield() {
     if cfg!(miri) {
-        // Which knows no system call by its instruction, but knows std.
+        // miri cannot execute the system call instruction, but supports std's function.
         return std::thread::yield_now();
     }
     // SAFETY: takes no arguments.
@@ -21,7 +21,7 @@ pub(crate) fn sched_yield() {
 }
 
 /// Adds one to the eventfd `fd`. A full counter (2^64 - 2 unread wakes) already wakes its reader,
-/// so errors are moot.
+/// so errors can be ignored.
 pub(crate) fn eventfd_signal(fd: RawFd) {
     let one = 1u64;
     // SAFETY: the kernel reads the eight bytes of `one`, a number in this machine's byte order.
@@ -32,21 +32,24 @@ pub(crate) fn eventfd_signal(fd: RawFd) {
 /// A new non-blocking, close-on-exec eventfd.
 pub(crate) fn eventfd() -> io::Result<OwnedFd> {
     let flags = (libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) as usize;
-    // SAFETY: plain numbers; the descriptor returned is new and has no other owner.
+    // SAFETY: the arguments are plain numbers; the descriptor returned is new and has no other
+    // owner.
     unsafe { owned(syscall6(libc::SYS_eventfd2, 0, flags, 0, 0, 0, 0)) }
 }
 
 /// A new close-on-exec eventfd whose reader waits.
 #[cfg(feature = "diagnostics")]
 pub(crate) fn eventfd_to_wait_on() -> io::Result<OwnedFd> {
-    // SAFETY: plain numbers; the descriptor returned is new and has no other owner.
+    // SAFETY: the arguments are plain numbers; the descriptor returned is new and has no other
+    // owner.
     unsafe { owned(syscall6(libc::SYS_eventfd2, 0, libc::EFD_CLOEXEC as usize, 0, 0, 0, 0)) }
 }
 
 /// A new non-blocking, close-on-exec eventfd whose reads take one at a time.
 pub(crate) fn eventfd_semaphore() -> io::Result<OwnedFd> {
     let flags = (libc::EFD_CLOEXEC | libc::EFD_NONBLOCK | libc::EFD_SEMAPHORE) as usize;
-    // SAFETY: plain numbers; the descriptor returned is new and has no other owner.
+    // SAFETY: the arguments are plain numbers; the descriptor returned is new and has no other
+    // owner.
     unsafe { owned(syscall6(libc::SYS_eventfd2, 0, flags, 0, 0, 0, 0)) }
 }
 
@@ -65,7 +68,8 @@ pub(crate) fn word_from_bytes(bytes: [u8; 8]) -> u64 {
 /// A new non-blocking, close-on-exec timerfd on the monotonic clock.
 pub(crate) fn timerfd() -> io::Result<OwnedFd> {
     let flags = (libc::TFD_CLOEXEC | libc::TFD_NONBLOCK) as usize;
-    // SAFETY: plain numbers; the descriptor returned is new and has no other owner.
+    // SAFETY: the arguments are plain numbers; the descriptor returned is new and has no other
+    // owner.
     unsafe { owned(syscall6(libc::SYS_timerfd_create, libc::CLOCK_MONOTONIC as usize, flags, 0, 0, 0, 0)) }
 }
 
@@ -111,7 +115,7 @@ pub(crate) fn file_status(fd: RawFd) -> io::Result<libc::stat> {
 /// Returns the offset of an open file, in bytes.
 #[cfg(feature = "hook")]
 pub(crate) fn position(fd: RawFd) -> io::Result<i64> {
-    // SAFETY: plain numbers.
+    // SAFETY: the arguments are plain numbers.
     check(unsafe { syscall6(libc::SYS_lseek, fd as usize, 0, libc::SEEK_CUR as usize, 0, 0, 0) })
         .map(|at| at as i64)
 }
@@ -119,7 +123,7 @@ pub(crate) fn position(fd: RawFd) -> io::Result<i64> {
 /// Calls `flock`. Returns 0 or `-errno`.
 #[cfg(feature = "hook")]
 pub(crate) fn flock_raw(fd: RawFd, operation: i32) -> isize {
-    // SAFETY: plain numbers.
+    // SAFETY: the arguments are plain numbers.
     unsafe { syscall6(libc::SYS_flock, fd as usize, operation as usize, 0, 0, 0, 0) }
 }
 
@@ -143,7 +147,8 @@ pub(crate) fn exit_at_once(status: i32) -> ! {
 
 /// A descriptor of the child process `pid`, close-on-exec and readable once the child has ended.
 pub(crate) fn pidfd(pid: u32) -> io::Result<OwnedFd> {
-    // SAFETY: plain numbers; the descriptor returned is new and has no other owner.
+    // SAFETY: the arguments are plain numbers; the descriptor returned is new and has no other
+    // owner.
     unsafe { owned(syscall6(libc::SYS_pidfd_open, pid as usize, 0, 0, 0, 0, 0)) }
 }
 
@@ -153,7 +158,7 @@ pub(crate) fn pipe() -> io::Result<(OwnedFd, OwnedFd)> {
     let flags = (libc::O_CLOEXEC | libc::O_NONBLOCK) as usize;
     // SAFETY: the kernel writes two descriptors, for which there is room.
     check(unsafe { syscall6(libc::SYS_pipe2, ends.as_mut_ptr() as usize, flags, 0, 0, 0, 0) })?;
-    // SAFETY: the call succeeded, so both are new and has no other owner.
+    // SAFETY: the call succeeded, so both descriptors are new and have no other owner.
     Ok(unsafe { (OwnedFd::from_raw_fd(ends[0]), OwnedFd::from_raw_fd(ends[1])) })
 }
 
@@ -171,7 +176,7 @@ unsafe fn owned(result: isize) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(fd as RawFd) })
 }
 
-/// `read(2)`
+/// Makes the system call `read(2)`.
 pub(crate) fn read(fd: RawFd, buffer: &mut [u8]) -> io::Result<usize> {
     // SAFETY: the kernel writes at most `buffer.len()` bytes to it.
     check(unsafe {
@@ -179,16 +184,16 @@ pub(crate) fn read(fd: RawFd, buffer: &mut [u8]) -> io::Result<usize> {
     })
 }
 
-/// `write(2)`
+/// Makes the system call `write(2)`.
 pub(crate) fn write(fd: RawFd, buffer: &[u8]) -> io::Result<usize> {
     // SAFETY: the kernel reads at most `buffer.len()` bytes from it.
     check(unsafe { syscall6(libc::SYS_write, fd as usize, buffer.as_ptr() as usize, buffer.len(), 0, 0, 0) })
 }
 
-/// `recvfrom(2)`
+/// Makes the system call `recvfrom(2)`.
 ///
 /// # Safety
-/// As for libc's `recvfrom`.
+/// The conditions of libc's `recvfrom` apply.
 pub(crate) unsafe fn recvfrom_raw(
     fd: RawFd,
     buffer: *mut libc::c_void,
@@ -197,7 +202,7 @@ pub(crate) unsafe fn recvfrom_raw(
     address: *mut libc::sockaddr,
     address_length: *mut libc::socklen_t,
 ) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         syscall6(
             libc::SYS_recvfrom,
@@ -211,10 +216,10 @@ pub(crate) unsafe fn recvfrom_raw(
     }
 }
 
-/// `sendto(2)`
+/// Makes the system call `sendto(2)`.
 ///
 /// # Safety
-/// As for libc's `sendto`.
+/// The conditions of libc's `sendto` apply.
 pub(crate) unsafe fn sendto_raw(
     fd: RawFd,
     buffer: *const libc::c_void,
@@ -223,7 +228,7 @@ pub(crate) unsafe fn sendto_raw(
     address: *const libc::sockaddr,
     address_length: libc::socklen_t,
 ) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         syscall6(
             libc::SYS_sendto,
@@ -237,71 +242,71 @@ pub(crate) unsafe fn sendto_raw(
     }
 }
 
-/// `recvmsg(2)`
+/// Makes the system call `recvmsg(2)`.
 ///
 /// # Safety
-/// As for libc's `recvmsg`.
+/// The conditions of libc's `recvmsg` apply.
 pub(crate) unsafe fn recvmsg_raw(fd: RawFd, message: *mut libc::msghdr, flags: i32) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { syscall6(libc::SYS_recvmsg, fd as usize, message as usize, flags as usize, 0, 0, 0) }
 }
 
-/// `sendmsg(2)`
+/// Makes the system call `sendmsg(2)`.
 ///
 /// # Safety
-/// As for libc's `sendmsg`.
+/// The conditions of libc's `sendmsg` apply.
 pub(crate) unsafe fn sendmsg_raw(fd: RawFd, message: *const libc::msghdr, flags: i32) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { syscall6(libc::SYS_sendmsg, fd as usize, message as usize, flags as usize, 0, 0, 0) }
 }
 
-/// `read(2)`
+/// Makes the system call `read(2)`.
 ///
 /// # Safety
-/// As for libc's `read`.
+/// The conditions of libc's `read` apply.
 pub(crate) unsafe fn read_raw(fd: RawFd, buffer: *mut libc::c_void, length: usize) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { syscall6(libc::SYS_read, fd as usize, buffer as usize, length, 0, 0, 0) }
 }
 
-/// `write(2)`
+/// Makes the system call `write(2)`.
 ///
 /// # Safety
-/// As for libc's `write`.
+/// The conditions of libc's `write` apply.
 pub(crate) unsafe fn write_raw(fd: RawFd, buffer: *const libc::c_void, length: usize) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { syscall6(libc::SYS_write, fd as usize, buffer as usize, length, 0, 0, 0) }
 }
 
-/// `readv(2)`
+/// Makes the system call `readv(2)`.
 ///
 /// # Safety
-/// As for libc's `readv`.
+/// The conditions of libc's `readv` apply.
 pub(crate) unsafe fn readv_raw(fd: RawFd, vectors: *const libc::iovec, count: i32) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { syscall6(libc::SYS_readv, fd as usize, vectors as usize, count as usize, 0, 0, 0) }
 }
 
-/// `writev(2)`
+/// Makes the system call `writev(2)`.
 ///
 /// # Safety
-/// As for libc's `writev`.
+/// The conditions of libc's `writev` apply.
 pub(crate) unsafe fn writev_raw(fd: RawFd, vectors: *const libc::iovec, count: i32) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { syscall6(libc::SYS_writev, fd as usize, vectors as usize, count as usize, 0, 0, 0) }
 }
 
-/// `accept4(2)`
+/// Makes the system call `accept4(2)`.
 ///
 /// # Safety
-/// As for libc's `accept4`.
+/// The conditions of libc's `accept4` apply.
 pub(crate) unsafe fn accept4_raw(
     fd: RawFd,
     address: *mut libc::sockaddr,
     address_length: *mut libc::socklen_t,
     flags: i32,
 ) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         syscall6(
             libc::SYS_accept4,
@@ -315,16 +320,16 @@ pub(crate) unsafe fn accept4_raw(
     }
 }
 
-/// `connect(2)`
+/// Makes the system call `connect(2)`.
 ///
 /// # Safety
-/// As for libc's `connect`.
+/// The conditions of libc's `connect` apply.
 pub(crate) unsafe fn connect_raw(
     fd: RawFd,
     address: *const libc::sockaddr,
     length: libc::socklen_t,
 ) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { syscall6(libc::SYS_connect, fd as usize, address as usize, length as usize, 0, 0, 0) }
 }
 
@@ -337,21 +342,22 @@ pub(crate) unsafe fn ppoll_raw(
     count: usize,
     timeout: *const libc::timespec,
 ) -> isize {
-    // SAFETY: the caller's promise; the mask is null, its size is the kernel's sigset size.
+    // SAFETY: the caller meets this function's conditions; the mask is null, its size is the
+    // kernel's sigset size.
     unsafe { syscall6(libc::SYS_ppoll, fds as usize, count, timeout as usize, 0, 8, 0) }
 }
 
-/// `clock_nanosleep(2)`
+/// Makes the system call `clock_nanosleep(2)`.
 ///
 /// # Safety
-/// As for libc's `clock_nanosleep`.
+/// The conditions of libc's `clock_nanosleep` apply.
 pub(crate) unsafe fn clock_nanosleep_raw(
     clock: i32,
     flags: i32,
     request: *const libc::timespec,
     remain: *mut libc::timespec,
 ) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         syscall6(
             libc::SYS_clock_nanosleep,
@@ -365,39 +371,39 @@ pub(crate) unsafe fn clock_nanosleep_raw(
     }
 }
 
-/// `ioctl(2)`
+/// Makes the system call `ioctl(2)`.
 ///
 /// # Safety
-/// As for libc's `ioctl`.
+/// The conditions of libc's `ioctl` apply.
 pub(crate) unsafe fn ioctl_raw(fd: RawFd, request: usize, argument: usize) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { syscall6(libc::SYS_ioctl, fd as usize, request, argument, 0, 0, 0) }
 }
 
-/// `fcntl(2)`
+/// Makes the system call `fcntl(2)`.
 ///
 /// # Safety
-/// As for libc's `fcntl`.
+/// The conditions of libc's `fcntl` apply.
 pub(crate) unsafe fn fcntl_raw(fd: RawFd, command: i32, argument: usize) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { syscall6(libc::SYS_fcntl, fd as usize, command as usize, argument, 0, 0, 0) }
 }
 
-/// `close(2)`
+/// Makes the system call `close(2)`.
 ///
 /// # Safety
 /// The caller owns `fd`.
 pub(crate) unsafe fn close_raw(fd: RawFd) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { syscall6(libc::SYS_close, fd as usize, 0, 0, 0, 0, 0) }
 }
 
-/// `dup3(2)`
+/// Makes the system call `dup3(2)`.
 ///
 /// # Safety
 /// The caller owns `new`.
 pub(crate) unsafe fn dup3_raw(old: RawFd, new: RawFd, flags: i32) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { syscall6(libc::SYS_dup3, old as usize, new as usize, flags as usize, 0, 0, 0) }
 }
 
@@ -420,10 +426,10 @@ pub(crate) fn socket_option(fd: RawFd, option: i32) -> io::Result<i32> {
     Ok(value)
 }
 
-/// `setsockopt(2)`
+/// Makes the system call `setsockopt(2)`.
 ///
 /// # Safety
-/// As for libc's `setsockopt`.
+/// The conditions of libc's `setsockopt` apply.
 pub(crate) unsafe fn setsockopt_raw(
     fd: RawFd,
     level: i32,
@@ -431,7 +437,7 @@ pub(crate) unsafe fn setsockopt_raw(
     value: *const libc::c_void,
     length: libc::socklen_t,
 ) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         syscall6(
             libc::SYS_setsockopt,
@@ -453,33 +459,33 @@ pub(crate) fn map_reserve(length: usize) -> io::Result<usize> {
     check(unsafe { syscall6(libc::SYS_mmap, 0, length, protection, flags, usize::MAX, 0) })
 }
 
-/// `munmap(2)`
+/// Makes the system call `munmap(2)`.
 ///
 /// # Safety
 /// Nothing uses `[address, address + length)` any more.
 pub(crate) unsafe fn unmap(address: usize, length: usize) -> io::Result<()> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     check(unsafe { syscall6(libc::SYS_munmap, address, length, 0, 0, 0, 0) }).map(drop)
 }
 
-/// `madvise(2)`
+/// Makes the system call `madvise(2)`.
 ///
 /// # Safety
 /// No code may rely on the contents or the accessibility of `[address, address + length)` that
 /// `advice` changes.
 pub(crate) unsafe fn madvise(address: usize, length: usize, advice: i32) -> io::Result<()> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     check(unsafe { syscall6(libc::SYS_madvise, address, length, advice as usize, 0, 0, 0) }).map(drop)
 }
 
 /// `process_madvise(2)` for this process, Linux 6.15. Returns whether all `ranges` got the advice.
 ///
 /// # Safety
-/// As for [`madvise`], for each range.
+/// The conditions of [`madvise`] apply, for each range.
 pub(crate) unsafe fn madvise_all(ranges: &[libc::iovec], advice: i32) -> bool {
     const PIDFD_SELF: isize = -10_000;
     let (list, count) = (ranges.as_ptr() as usize, ranges.len());
-    // SAFETY: the caller's promise; the kernel only reads the list.
+    // SAFETY: the caller meets this function's conditions; the kernel only reads the list.
     let advised = unsafe {
         syscall6(libc::SYS_process_madvise, PIDFD_SELF as usize, list, count, advice as usize, 0, 0)
     };
@@ -491,7 +497,7 @@ pub(crate) unsafe fn madvise_all(ranges: &[libc::iovec], advice: i32) -> bool {
 /// # Safety
 /// The memory must not be in use.
 pub(crate) unsafe fn protect_none(address: usize, length: usize) -> io::Result<()> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     check(unsafe { syscall6(libc::SYS_mprotect, address, length, libc::PROT_NONE as usize, 0, 0, 0) })
         .map(drop)
 }
@@ -502,7 +508,7 @@ pub(crate) unsafe fn protect_none(address: usize, length: usize) -> io::Result<(
 /// The range is the caller's, and nothing relies on a fault there.
 pub(crate) unsafe fn unprotect(address: usize, length: usize) -> io::Result<()> {
     let access = (libc::PROT_READ | libc::PROT_WRITE) as usize;
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     check(unsafe { syscall6(libc::SYS_mprotect, address, length, access, 0, 0, 0) }).map(drop)
 }
 
@@ -510,9 +516,9 @@ pub(crate) unsafe fn unprotect(address: usize, length: usize) -> io::Result<()> 
 pub(crate) fn membarrier() -> io::Result<()> {
     const PRIVATE_EXPEDITED: usize = 1 << 3;
     const REGISTER_PRIVATE_EXPEDITED: usize = 1 << 4;
-    // SAFETY: plain numbers.
+    // SAFETY: the arguments are plain numbers.
     check(unsafe { syscall6(libc::SYS_membarrier, REGISTER_PRIVATE_EXPEDITED, 0, 0, 0, 0, 0) })?;
-    // SAFETY: plain numbers.
+    // SAFETY: the arguments are plain numbers.
     check(unsafe { syscall6(libc::SYS_membarrier, PRIVATE_EXPEDITED, 0, 0, 0, 0, 0) }).map(drop)
 }
 
@@ -520,7 +526,7 @@ pub(crate) fn membarrier() -> io::Result<()> {
 #[cfg(feature = "diagnostics")]
 pub(crate) fn signal_thread(thread: i32, signal: i32) -> io::Result<()> {
     let process = std::process::id() as usize;
-    // SAFETY: plain numbers; what the signal does is what its handler does.
+    // SAFETY: the arguments are plain numbers; what the signal does is what its handler does.
     check(unsafe { syscall6(libc::SYS_tgkill, process, thread as usize, signal as usize, 0, 0, 0) }).map(drop)
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn is_thread_local(address: usize) -> bool {
 /// The addresses of the calling thread's blocks, as far as there are any yet.
 pub(crate) fn thread_blocks() -> Vec<Range<usize>> {
     /// # Safety
-    /// For `dl_iterate_phdr`, with a vector of ranges.
+    /// The callback of `dl_iterate_phdr`. Its last argument points to a vector of ranges.
     unsafe extern "C" fn add(
         info: *mut libc::dl_phdr_info,
         size: usize,
@@ -57,7 +57,7 @@ pub(crate) fn thread_blocks() -> Vec<Range<usize>> {
         if info.dlpi_phdr.is_null() || info.dlpi_tls_data.is_null() {
             return 0;
         }
-        // SAFETY: libc's promise about the object's headers.
+        // SAFETY: libc guarantees that the object has this many headers at this address.
         let headers = unsafe { slice::from_raw_parts(info.dlpi_phdr, info.dlpi_phnum.into()) };
         if let Some(tls) = headers.iter().find(|header| header.p_type == libc::PT_TLS) {
             let start = info.dlpi_tls_data.addr();
@@ -70,7 +70,7 @@ pub(crate) fn thread_blocks() -> Vec<Range<usize>> {
     if cfg!(miri) {
         return blocks;
     }
-    // SAFETY: the function fits, and the vector outlives the call.
+    // SAFETY: the callback has the expected signature, and the vector outlives the call.
     unsafe { libc::dl_iterate_phdr(Some(add), (&raw mut blocks).cast()) };
     blocks
 }
@@ -82,7 +82,7 @@ pub(crate) fn thread_blocks() -> Vec<Range<usize>> {
 /// The word is aligned and mapped.
 pub(crate) unsafe fn peek(address: usize) -> usize {
     let word: usize;
-    // SAFETY: the caller's promise; one load.
+    // SAFETY: the caller meets this function's conditions; one load.
     unsafe {
         #[cfg(target_arch = "x86_64")]
         std::arch::asm!("mov {}, [{}]", lateout(reg) word, in(reg) address, options(nostack, readonly, preserves_flags));

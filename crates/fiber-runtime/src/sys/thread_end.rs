@@ -10,7 +10,8 @@ pub(crate) type Destroy = unsafe extern "C" fn(*mut u8);
 
 #[cfg(target_env = "gnu")]
 unsafe extern "C" {
-    /// With the hooks in place, the one of [`crate::hook`], which counts and hands on.
+    /// With the hooks in place, this is the function of [`crate::hook`], which counts the
+    /// registration and passes it on to libc.
     fn __cxa_thread_atexit_impl(destroy: Destroy, object: *mut u8, dso: *mut c_void) -> c_int;
     static __dso_handle: u8;
 }
@@ -24,8 +25,9 @@ unsafe extern "C" {
 /// `destroy` may be called with `object` at that time.
 pub(crate) unsafe fn register(destroy: Destroy, object: *mut u8) {
     #[cfg(target_env = "gnu")]
-    // SAFETY: the caller's promise. The handle is that of the object this code is in, which stays
-    // loaded until then. A failure is want of memory, of which libc itself makes an end.
+    // SAFETY: the caller meets this function's conditions. The handle is that of the object this
+    // code is in, which stays loaded until then. The call fails only for lack of memory, and libc
+    // then aborts the process itself.
     unsafe {
         __cxa_thread_atexit_impl(destroy, object, (&raw const __dso_handle).cast_mut().cast())
     };

@@ -1,4 +1,4 @@
-//! A ticker.
+//! `Interval` ticks at regular times.
 
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ pub struct Interval {
 /// Ticks immediately, and then once every `period`.
 ///
 /// # Panics
-/// If `period` is zero.
+/// Panics if `period` is zero.
 pub fn interval(period: Duration) -> Interval {
     interval_at(now(), period)
 }
@@ -37,7 +37,7 @@ pub fn interval(period: Duration) -> Interval {
 /// Ticks at `start` and then every `period`.
 ///
 /// # Panics
-/// If `period` is zero.
+/// Panics if `period` is zero.
 pub fn interval_at(start: Instant, period: Duration) -> Interval {
     assert!(!period.is_zero(), "an interval needs a period that is longer than zero");
     Interval { next: start, period }

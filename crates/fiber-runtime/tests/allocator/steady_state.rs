@@ -157,7 +157,7 @@ fn a_select_allocates_nothing() {
                 }
             }
         });
-        // Both ways, waiting and not.
+        // The values travel both ways, with and without a wait.
         let turn = |value| {
             let mut received = None;
             let mut sent = false;

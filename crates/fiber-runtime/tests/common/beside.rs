@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use fiber_runtime::{JoinHandle, scope, spawn_local, time, yield_now};
 
-/// A fiber of the calling worker that wakes every millisecond, until this goes.
+/// A fiber of the calling worker that wakes every millisecond, until this value is dropped.
 pub(crate) struct Ticker {
     ticks: Rc<Cell<u64>>,
     over: Rc<Cell<bool>>,

@@ -42,7 +42,7 @@ pub(crate) fn on_fibers<T: Send + 'static>(workers: usize, body: impl FnOnce() -
     on_fibers_with_progress(workers, || 0, body)
 }
 
-/// As [`on_fibers`], for a body for which a busy machine may need longer than [`TIMEOUT`]. It
+/// Works as [`on_fibers`], for a body for which a busy machine may need longer than [`TIMEOUT`]. It
 /// hangs if `steps` stays the same for that long.
 #[track_caller]
 pub(crate) fn on_fibers_with_progress<T: Send + 'static>(

@@ -1,6 +1,5 @@
-//! What no caller should ask for, and what a machine may run out of: a clear error or a documented
-//! behaviour each time, and never a hang. What needs a limit of the whole process runs in one of
-//! its own.
+//! Invalid arguments and exhausted resources must give a clear error or a documented behaviour, and
+//! never a hang. A test that needs a limit of the whole process runs in a process of its own.
 
 use std::io::{self, Read};
 use std::os::fd::{FromRawFd, IntoRawFd, OwnedFd};
@@ -114,8 +113,7 @@ fn descriptors_that_are_closed_or_of_another_kind_give_the_kernels_error() {
     });
     let manager = IoManager::from(crate::common::runtime(1));
     assert!(manager.add_event(-1, Event::Read, || {}).is_err());
-    // What is no descriptor now is for the callback to find out: it is called, and its own read
-    // fails.
+    // An event on a closed descriptor still fires. The callback finds out when its own read fails.
     let called = Arc::new(AtomicBool::new(false));
     let calls = Arc::clone(&called);
     manager.add_event(i32::MAX, Event::Read, move || calls.store(true, Ordering::Release)).unwrap();
@@ -188,7 +186,7 @@ fn block_on_inside_a_fiber_parks_it_whatever_runtime_it_is() {
             wait_for("the worker to run another fiber", || ran.load(Ordering::Relaxed));
             20
         });
-        // Of its own runtime, whose only worker it is on.
+        // The second call is on the fiber's own runtime, whose only worker the fiber occupies.
         foreign + itself.block_on(|| spawn(|| 22).join().unwrap())
     });
     assert!(matches!(fiber.join_timeout(TIMEOUT), Ok(Ok(42))));
@@ -214,7 +212,7 @@ fn a_spawn_after_the_end_of_its_runtime_is_cancelled_and_drops_its_closure() {
 #[test]
 fn channels_and_semaphores_refuse_or_bear_absurd_sizes() {
     assert!(std::panic::catch_unwind(|| channel::bounded::<u8>(0)).is_err());
-    // Room is taken as it is needed.
+    // The channel allocates memory only as it fills.
     let (sender, receiver) = channel::bounded(usize::MAX);
     sender.send(1).unwrap();
     assert_eq!(receiver.recv(), Ok(1));

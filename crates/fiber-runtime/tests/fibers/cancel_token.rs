@@ -1,4 +1,5 @@
-//! Cancel tokens: fibers, waiters and children learn of the word, each once, whenever they came.
+//! Cancel tokens: each fiber, waiter and child learns of the cancellation once, whenever it was
+//! added.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -71,7 +72,7 @@ fn children_are_cancelled_with_their_parent_and_not_the_other_way_round() {
 fn long_chains_and_many_dead_children_are_no_burden() {
     let root = CancelToken::new();
     let mut last = root.clone();
-    // Each is held by nothing but the next: the chain would be gone without its middle.
+    // Nothing else holds the tokens in the middle of the chain, so the test keeps them.
     let mut chain = Vec::new();
     for _ in 0..100_000 {
         last = last.child_token();

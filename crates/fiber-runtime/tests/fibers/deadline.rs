@@ -282,7 +282,7 @@ mod hooked {
             let _client = std::net::TcpStream::connect(address).unwrap();
             let (mut server, _) = listener.accept().unwrap();
             let outcome = with_timeout(SHORT, || {
-                // As often as it likes: a hooked call never unwinds.
+                // A hooked call never unwinds, however often it is made after the deadline.
                 for _ in 0..5 {
                     assert_eq!(server.read(&mut [0; 8]).unwrap_err().kind(), ErrorKind::WouldBlock);
                     assert_eq!(listener.accept().unwrap_err().kind(), ErrorKind::WouldBlock);

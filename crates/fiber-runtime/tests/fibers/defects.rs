@@ -48,7 +48,7 @@ fn wake_before_park_is_not_lost() {
             .map(|seat| {
                 let (turn, seats) = (Arc::clone(&turn), Arc::clone(&seats));
                 fiber_runtime::spawn_on(seat, move || {
-                    // Until all are seated.
+                    // The fiber parks until all fibers have started.
                     park();
                     let next = seats.lock(|seats| seats[(seat + 1) % PLAYERS].clone());
                     loop {
@@ -334,8 +334,8 @@ fn close_wakes_waiters_and_a_reused_number_works() {
                     fiber_runtime::spawn_on(worker, move || {
                         before.lock(|before| *before = Some(slept(worker)));
                         let mut byte = [0_u8];
-                        // SAFETY: the buffer is valid for its length; the descriptor is closed
-                        // meanwhile: the point.
+                        // SAFETY: the buffer is valid for its length; closing the descriptor
+                        // meanwhile is the purpose of the test.
                         let count = unsafe { libc::recv(fd, byte.as_mut_ptr().cast(), 1, 0) };
                         (count, std::io::Error::last_os_error().raw_os_error())
                     })
@@ -479,7 +479,7 @@ fn the_runtime_prints_nothing() {
     let output = child().env("RUST_BACKTRACE", "0").output().unwrap();
     assert!(output.status.success());
     assert_eq!(String::from_utf8_lossy(&output.stderr), "");
-    // The test harness of the child has its say.
+    // The child's test harness prints some lines of its own.
     let harness =
         |line: &&str| !(line.is_empty() || line.starts_with("running 1 test") || line.starts_with("test "));
     let text = String::from_utf8_lossy(&output.stdout).into_owned();

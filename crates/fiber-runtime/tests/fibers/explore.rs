@@ -16,7 +16,7 @@ fn join_all(fibers: Vec<JoinHandle<()>>) {
     fibers.into_iter().for_each(|fiber| fiber.join().unwrap());
 }
 
-/// Two fibers that take two locks in different orders: most schedules are well.
+/// Two fibers take two locks in different orders. Most schedules do not deadlock.
 fn inverted_locks() {
     let locks = Arc::new((Mutex::new(()), Mutex::new(())));
     let other = locks.clone();
@@ -98,7 +98,7 @@ fn planted_bugs_are_found_and_their_seeds_bring_them_back() {
             assert_eq!(*text, failure.message, "{name}");
             assert_eq!(sim.steps(), failure.steps, "{name}");
         }
-        // Other seeds are well: it takes a search.
+        // Other seeds pass, so finding the bug takes a search.
         assert!((0..100).any(|seed| catch_unwind(|| Sim::new(seed).run(body)).is_ok()), "{name}");
     }
 }
@@ -155,7 +155,7 @@ fn what_the_seed_does_not_decide_is_noticed() {
     assert!(Explorer::new(0..3).run(unsteady).is_ok(), "one run each shows nothing");
     let failure = Explorer::new(0..3).check_determinism().run(unsteady).unwrap_err();
     assert!(!failure.reproducible && failure.message.contains("differ"), "{failure}");
-    // And a failure that does not come back says so.
+    // A failure that does not happen again is reported as not reproducible.
     visits.set(0);
     let failure = Explorer::new(0..3)
         .run(|| {

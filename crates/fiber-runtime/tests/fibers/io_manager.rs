@@ -212,7 +212,7 @@ fn timers_of_any_length_can_be_set_and_ended() {
     assert!(timer.refresh() && timer.reset(Duration::MAX, false) && timer.reset(Duration::MAX, true));
     let far = Instant::now() + Duration::from_secs(99 * 365 * 24 * 3600);
     assert!(timer.due().unwrap() > far && recurring.due().unwrap() > far);
-    // Brought forward from there it is an ordinary timer: it began now, not a hundred years ago.
+    // After this reset it is an ordinary timer, whose delay begins now.
     assert!(timer.reset(Duration::from_millis(1), false));
     wait_for("the timer", || count.load(Ordering::SeqCst) == 1);
     assert!(!timer.cancel());
@@ -269,7 +269,7 @@ fn only_a_fiber_of_a_manager_finds_it() {
     assert!(other.stop(TIMEOUT).is_clean());
 }
 
-// Descriptors of std's are closed here, of which the runtime hears through the hook of `close`.
+// This test closes descriptors of std, which the runtime notices only through the hook of `close`.
 #[cfg(feature = "hook")]
 #[test]
 fn events_of_closed_and_foreign_descriptors_fire_or_are_refused() {

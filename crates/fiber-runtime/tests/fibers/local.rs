@@ -113,7 +113,7 @@ fn values_are_dropped_before_the_fiber_can_be_joined() {
 
 struct UsesOthers;
 
-/// What the destructor got: an other value, and its own.
+/// What the destructor got when it used another fiber-local, and its own.
 type Seen = (Result<u64, AccessError>, Result<(), AccessError>);
 
 thread_local! {
@@ -142,7 +142,7 @@ fn a_destructor_sees_older_values_and_not_itself() {
         .join()
         .unwrap();
         assert_eq!(SEEN.get(), Some((Ok(11), Err(AccessError))));
-        // One that is younger is gone by then.
+        // A value that was created later is already dropped by then.
         spawn_local(|| {
             USES_OTHERS.with(|_| ());
             NUMBER.set(12);

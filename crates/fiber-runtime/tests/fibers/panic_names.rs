@@ -20,7 +20,7 @@ fn the_payload_of_a_panic_reaches_the_fiber_that_joins() {
     });
 }
 
-/// The variable that turns a run of this program into the one that is looked at.
+/// The environment variable that marks the child process, whose output the test inspects.
 const CHILD: &str = "PANIC_CHILD";
 
 #[test]

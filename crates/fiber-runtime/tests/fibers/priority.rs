@@ -40,8 +40,8 @@ fn settle() {
 fn an_urgent_fiber_goes_first_when_it_is_spawned_and_when_it_is_woken() {
     on_fibers(1, || {
         let order: Order = Rc::default();
-        // Fibers that have not started have a share of the turns as well: those in the way here
-        // have.
+        // New fibers get a share of the turns, too. So the normal fibers of this test are started
+        // first.
         let normal = [(); 2].map(|()| waiting(&order, Priority::Normal, "normal"));
         let urgent = waiting(&order, Priority::High, "woken");
         settle();

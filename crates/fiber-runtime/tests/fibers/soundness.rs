@@ -308,7 +308,8 @@ fn r3_no_yield_blocks_the_thread_in_every_kind_of_wait() {
                 thread::yield_now();
                 #[cfg(feature = "hook")]
                 thread::sleep(Duration::from_millis(1));
-                // By a fiber of another worker; this one's do not run.
+                // A fiber of another worker does this, because the fibers of this worker do not
+                // run.
                 let other = 1 - worker();
                 spawn_on(other, move || sender.send(7).unwrap()).detach();
                 assert_eq!(receiver.recv(), Ok(7));
@@ -421,8 +422,8 @@ fn r3_a_signal_handler_that_reports_by_a_socket_does_not_switch() {
     static SOCKET: AtomicI32 = AtomicI32::new(-1);
 
     extern "C" fn handler(_signal: i32) {
-        // More often than the courtesy of one fiber to the others lasts, and more than the socket
-        // takes.
+        // The loop makes more calls than a fiber may make without yielding, and sends more than the
+        // socket takes.
         for _ in 0..2000 {
             // SAFETY: one readable byte.
             unsafe {

@@ -1,4 +1,4 @@
-//! Spawning: settings, handles, and what is asked for in vain.
+//! Tests spawning: its settings, its handles, and invalid requests.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

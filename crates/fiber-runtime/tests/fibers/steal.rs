@@ -1,4 +1,4 @@
-//! Fibers that have not started go where there is time for them; fibers that have, stay.
+//! Idle workers steal fibers that have not started. Started fibers stay on their worker.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -61,7 +61,7 @@ fn a_descriptor_closed_by_other_code_ends_the_waits_for_it() {
         // else runs in this process.
         drop(unsafe { OwnedFd::from_raw_fd(number) });
         let error = waiter.join().unwrap().unwrap_err();
-        // By the number's new state, or by the close itself.
+        // The error comes from the number's new state, or from the close itself.
         assert!(matches!(error.raw_os_error(), BAD | Some(125)), "{error}");
         assert_eq!(fd.readable().unwrap_err().raw_os_error(), BAD);
         drop(Arc::try_unwrap(fd).map(|fd| fd.into_inner().into_raw_fd()));
@@ -224,7 +224,7 @@ fn serve(role: &str) {
             let listener = net::TcpListener::from_std(listener).unwrap();
             drop(runtime.spawn(move || Acceptor::new(listener).serve(|(stream, _)| echo(stream))));
         }
-        // Servers that go on whatever accept says.
+        // These servers go on accepting, whatever error `accept` returns.
         "native" => {
             let listener = net::TcpListener::from_std(listener).unwrap();
             drop(runtime.spawn(move || {
@@ -250,8 +250,8 @@ fn serve(role: &str) {
             break;
         }
         let attempts = match role {
-            // It does not count; each attempt and each pause resumes its fiber.
-            // On the worker, no tick comes between the two readings.
+            // `Acceptor` does not count its attempts, but each attempt and each pause resumes its
+            // fiber. On the worker, no tick comes between the two readings.
             "acceptor" => {
                 runtime.block_on(|| runtime.metrics().workers[0].switches - TICKS.load(Ordering::Relaxed))
             }

@@ -154,7 +154,7 @@ fn a_timeout_set_or_changed_after_a_wait_is_seen_by_the_next_and_by_duplicates()
 #[test]
 fn other_commands_of_fcntl_and_ioctl_are_the_kernels() {
     fn check() {
-        // A number that no other test of this process comes upon.
+        // No other test of this process uses this descriptor number.
         const NUMBER: RawFd = 1000;
         let (one, mut other) = UnixStream::pair().unwrap();
         let fd = one.as_raw_fd();

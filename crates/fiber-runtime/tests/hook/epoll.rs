@@ -85,7 +85,7 @@ fn polls_of_mio_in_several_fibers_are_woken_by_threads() {
             for round in 0..ROUNDS {
                 for (waker, woken) in &wakers {
                     waker.wake().unwrap();
-                    // A waker that has not been heard yet counts once.
+                    // Wakes that the poll has not seen yet count as one.
                     let give_up_at = Instant::now() + crate::common::TIMEOUT;
                     while woken.load(Ordering::SeqCst) <= round {
                         assert!(Instant::now() < give_up_at, "a wake is lost");
@@ -212,7 +212,7 @@ fn errors_are_the_kernels_and_success_leaves_errno_alone() {
             assert_eq!(wait(one.as_raw_fd(), 1, timeout_ms), -libc::EINVAL, "not an epoll instance");
             assert_eq!(wait(999_999, 1, timeout_ms), -libc::EBADF);
         }
-        // SAFETY: as errno allows.
+        // SAFETY: the pointer is to this thread's `errno`.
         unsafe { *libc::__errno_location() = libc::ENOTTY };
         assert_eq!(wait(epoll.as_raw_fd(), 1, 5), 0);
         other.write_all(b"x").unwrap();

@@ -1,4 +1,4 @@
-//! The futex call by number: what the symbol promises to others than `std`.
+//! The `futex` system call through libc's `syscall`, as callers other than `std` use it.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -95,7 +95,7 @@ fn every_operation_that_wakes_threads_wakes_fibers() {
             });
             yield_now();
             let woken = call(op | PRIVATE);
-            // Ends them in any case.
+            // This wake ends the waiters in any case.
             wake(first, i32::MAX);
             assert_eq!(join(waiters), [Ok(0); 2]);
             assert_eq!(woken, 2, "operation {op}");
@@ -183,8 +183,8 @@ fn join<T>(fibers: impl IntoIterator<Item = JoinHandle<T>>) -> Vec<T> {
 
 #[test]
 fn a_fiber_that_waits_for_a_lock_in_a_thread_local_blocks_its_thread() {
-    // What rayon does: one latch for each thread, and the waiter takes what came through it for its
-    // own.
+    // This imitates rayon, which has one latch for each thread, and takes any result that comes
+    // through it for the waiter's own.
     thread_local!(static LATCH: (Mutex<bool>, Condvar) = const { (Mutex::new(false), Condvar::new()) });
     on_fibers(1, || {
         let ran = Rc::new(Cell::new(false));

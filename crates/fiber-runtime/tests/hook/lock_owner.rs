@@ -1,5 +1,5 @@
-//! The crate `backtrace` notes which thread has its lock, and lets that thread pass. Fibers of one
-//! thread must not pass for each other.
+//! The crate `backtrace` notes which thread has its lock, and lets that thread pass. A fiber must
+//! not pass because another fiber of its thread has the lock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

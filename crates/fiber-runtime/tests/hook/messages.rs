@@ -59,7 +59,7 @@ impl Messages {
     }
 }
 
-/// In a thread as well, where the kernel answers.
+/// Runs `check` in a fiber, and in a thread, where the kernel itself answers.
 fn everywhere(check: fn()) {
     check();
     on_fibers(1, check);

@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Write};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
+use fiber_runtime::sim::Sim;
 use fiber_runtime::{Runtime, hook};
 
 use crate::common::{exact, start, wait_for};
@@ -44,12 +45,11 @@ fn a_stripped_program_is_refused_unless_it_accepts_that_or_has_no_hooks() {
 }
 
 #[test]
-#[expect(deprecated, reason = "programs of earlier releases call these")]
-fn deprecated_constructors_warn_a_stripped_program_once() {
-    let errors = stripped("deprecated_constructors_warn_a_stripped_program_once", || {
-        assert_eq!(Runtime::builder().build().unwrap().block_on(|| 7), 7);
-        assert_eq!(Runtime::new().unwrap().block_on(|| 7), 7);
-        assert_eq!(fiber_runtime::IoManager::new(1, false, "old").unwrap().name(), "old");
+fn simulations_warn_a_stripped_program_once() {
+    let errors = stripped("simulations_warn_a_stripped_program_once", || {
+        for seed in 0..2 {
+            assert_eq!(Sim::new(seed).run(|| 7), 7);
+        }
     });
     if let Some(errors) = errors {
         assert_eq!(errors.matches("stripped of its symbols").count(), 1, "{errors}");

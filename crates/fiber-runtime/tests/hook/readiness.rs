@@ -104,7 +104,7 @@ fn select_says_which_descriptors_are_ready_and_leaves_out_the_others() {
         other.write_all(b"x").unwrap();
         assert_eq!(select(1024, &mut sets, None), 3);
         assert_eq!(sets, [Set::of([&one]), Set::of([&other, &fourth]), Set::none()]);
-        // It becomes so during the wait.
+        // A descriptor becomes ready during the wait.
         let mut sets = [Set::of([&third]), Set::none(), Set::of([&third])];
         let fourth = Arc::new(fourth);
         soon({
@@ -113,7 +113,7 @@ fn select_says_which_descriptors_are_ready_and_leaves_out_the_others() {
         });
         assert_eq!(select(third.as_raw_fd() + 1, &mut sets, None), 1);
         assert_eq!(sets, [Set::of([&third]), Set::none(), Set::none()]);
-        // What is not below the count is not looked at.
+        // Descriptors at or above the count are ignored.
         let mut sets = [Set::of([&third]), Set::none(), Set::none()];
         assert_eq!(select(third.as_raw_fd(), &mut sets, Some(&mut millis(5))), 0);
     });
@@ -290,7 +290,7 @@ fn poll_takes_descriptors_twice_negative_ones_closed_ones_and_files() {
         closed.fd = 999_999;
         assert_eq!(poll(&mut [entry(&other, libc::POLLIN), closed], -1), 1);
         other.write_all(b"x").unwrap();
-        // SAFETY: as errno allows.
+        // SAFETY: the pointer is to this thread's `errno`.
         unsafe { *libc::__errno_location() = libc::ENOTTY };
         assert_eq!(poll(&mut [entry(&one, libc::POLLIN)], -1), 1);
         assert_eq!(poll(&mut [entry(&other, libc::POLLIN)], 3), 0);

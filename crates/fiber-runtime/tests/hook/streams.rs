@@ -185,7 +185,7 @@ fn shutting_a_datagram_socket_down_ends_the_wait_for_it() {
             yield_now();
         }
         assert!(!waiting.is_finished());
-        // SAFETY: plain numbers, of a socket that the fiber keeps open.
+        // SAFETY: the arguments are plain numbers, of a socket that the fiber keeps open.
         assert_eq!(unsafe { libc::shutdown(number, libc::SHUT_RD) }, 0);
         assert_eq!(waiting.join().unwrap(), 0);
     });
@@ -240,8 +240,7 @@ fn a_number_that_became_another_kind_of_file_behind_the_hooks_back_still_works()
     }
 
     on_fibers(1, || {
-        // Until the first close of it that is seen, a number keeps the note that its first file
-        // left.
+        // A number keeps the recorded kind of its first file until a hook sees it closed.
         for first_is_socket in [false, true] {
             let (reader, mut writer) = io::pipe().unwrap();
             let (one, mut other) = UnixStream::pair().unwrap();

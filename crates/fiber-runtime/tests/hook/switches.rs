@@ -1,5 +1,4 @@
-//! For whom the calls of libc are hooked: all, no fiber of a runtime, not one fiber, or not in a
-//! scope.
+//! The hooks can be on for all fibers, or off for a runtime, for one fiber, or within a scope.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;

@@ -1,5 +1,6 @@
-//! What knows its waiters as threads makes a fiber wait, not its worker: `std::thread::park` and
-//! all that rests on it, `parking_lot`, and condition variables and semaphores of C.
+//! Code that identifies its waiters by their threads must park the fiber, and not the worker. That
+//! is `std::thread::park` with all that uses it, `parking_lot`, and the condition variables and
+//! semaphores of C.
 
 use std::cell::UnsafeCell;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -69,7 +70,7 @@ fn fibers_of_a_worker_park_as_threads_at_once_and_each_gets_its_own_wake() {
             });
             park_until(&done);
             waker.join().unwrap();
-            // What is left of its wake.
+            // This consumes any token that is left from the wake.
             thread::park_timeout(Duration::ZERO);
             assert_own(&parked);
         }

@@ -116,8 +116,8 @@ fn a_splice_out_of_an_empty_pipe_or_socket_parks() {
         );
         one.set_nonblocking(true).unwrap();
         assert_eq!(splice(one.as_raw_fd(), full.as_raw_fd(), 9, 0), Err(Some(libc::EAGAIN)));
-        // What is in the way of a broken socket stays in the pipe.
-        // A closed socket would live on in a child that another test has forked.
+        // Bytes that cannot go to a broken socket stay in the pipe. The socket is shut down,
+        // because a closed one would live on in a child that another test has forked.
         other.shutdown(std::net::Shutdown::Both).unwrap();
         assert_eq!(splice(sink.as_raw_fd(), one.as_raw_fd(), 9, 0), Err(Some(libc::EPIPE)));
         drop(full);
@@ -125,7 +125,7 @@ fn a_splice_out_of_an_empty_pipe_or_socket_parks() {
         let mut text = String::new();
         sink.read_to_string(&mut text).unwrap();
         assert_eq!(text, "abcabc");
-        // An end is an end.
+        // The end of the pipe's stream ends the call.
         drop(pipe_writer);
         let (_sink, full) = io::pipe().unwrap();
         assert_eq!(splice(pipe_reader.as_raw_fd(), full.as_raw_fd(), 9, 0), Ok(0));
@@ -225,7 +225,7 @@ fn sendfile_keeps_its_offset_and_its_time_limit() {
         let mut received = vec![0; 500 + sent as usize];
         server.read_exact(&mut received).unwrap();
         assert!(received == block(8 << 20)[1000..1500 + sent as usize]);
-        // The end of the file is an end.
+        // The end of the file ends the call.
         offset_at_end(&file, &client);
         let (mut pipe, writer) = io::pipe().unwrap();
         file.rewind().unwrap();

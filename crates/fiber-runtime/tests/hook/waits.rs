@@ -20,8 +20,8 @@ use fiber_runtime::{spawn_local, time, with_timeout, yield_now};
 fn a_deadline_that_passes_does_not_keep_the_output_of_a_child_from_ending() {
     on_fibers(1, || {
         let start = Instant::now();
-        // std reads both pipes without waiting, when poll says that it can. Of what cannot fail it
-        // then makes a panic.
+        // std reads both pipes without waiting when poll says that it can, and panics if that
+        // fails.
         let output = || Command::new("sh").args(["-c", "sleep 0.1; echo late"]).output().map(drop);
         let ended = spawn_local(move || with_timeout(Duration::from_millis(20), output).map(drop)).join();
         assert!(start.elapsed() >= Duration::from_millis(20), "{ended:?}");
@@ -48,7 +48,7 @@ fn what_does_not_wait_is_done_past_a_deadline_too() {
 #[test]
 fn children_are_waited_for_side_by_side() {
     on_fibers(1, || {
-        // The children end when the last fiber has run, which is behind all that wait.
+        // The children end when the last fiber has run, which starts after all those that wait.
         let folder = tempfile::tempdir().unwrap();
         let go = folder.path().join("go");
         let script = format!("while [ ! -e {} ]; do sleep 0.01; done; exit $0", go.display());
@@ -185,7 +185,7 @@ fn a_cancelled_fiber_does_not_wait_for_a_child() {
 #[test]
 fn a_thread_is_joined_while_other_fibers_run() {
     on_fibers(1, || {
-        // The threads end when the last fiber has run, which is behind all that join.
+        // The threads end when the last fiber has run, which starts after all those that join.
         let go = Arc::new(AtomicBool::new(false));
         let threads = (0..20).map(|number| {
             let go = go.clone();
@@ -255,7 +255,7 @@ fn a_file_lock_parks_the_fiber_that_wants_it() {
         first.unlock().unwrap();
         waiting.join().unwrap();
         first.lock_shared().unwrap();
-        // SAFETY: plain numbers.
+        // SAFETY: the arguments are plain numbers.
         assert_eq!(unsafe { libc::flock(first.as_raw_fd(), 64) }, -1);
         assert_eq!(errno(), Some(libc::EINVAL));
     });
@@ -325,7 +325,7 @@ fn a_record_lock_of_an_open_file_parks_the_fiber_that_wants_it() {
         assert!(!waiting.is_finished());
         assert_eq!(set(&first, libc::F_OFD_SETLK, libc::F_UNLCK as _), 0);
         assert_eq!(waiting.join().unwrap(), 0);
-        // SAFETY: plain numbers.
+        // SAFETY: the arguments are plain numbers.
         let lockf = |command| unsafe { libc::lockf(first.as_raw_fd(), command, 8) };
         for command in [libc::F_LOCK, libc::F_TLOCK, libc::F_TEST, libc::F_ULOCK] {
             assert_eq!(lockf(command), 0, "{command}");

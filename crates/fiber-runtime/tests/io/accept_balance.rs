@@ -1,4 +1,4 @@
-//! Where connections and other fibers that stay are started.
+//! Checks on which workers connections and other long-lived fibers start.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};

@@ -89,7 +89,7 @@ fn the_errors_of_all_addresses_are_reported() {
         let tried: Vec<_> = all.attempts().iter().map(|(address, _)| *address).collect();
         assert_eq!(tried, addresses);
         assert!(error.to_string().contains(&addresses[1].to_string()), "{error}");
-        // Of a single one, the kernel's own.
+        // With a single address, the error is the kernel's own.
         let error = TcpStream::connect(addresses[0]).unwrap_err();
         assert_eq!((error.kind(), error.raw_os_error().is_some()), (ErrorKind::ConnectionRefused, true));
         assert_eq!(TcpStream::connect(&[][..]).unwrap_err().kind(), ErrorKind::InvalidInput);
@@ -154,7 +154,7 @@ fn options_of_a_stream_are_set_and_read_back() {
     assert!(!client.keepalive().unwrap());
     client.set_keepalive(Some((Duration::from_secs(30), Duration::from_secs(5)))).unwrap();
     assert!(client.keepalive().unwrap());
-    // What has no method is reached by way of the descriptor.
+    // An option without a method is reached through the descriptor.
     let socket = socket2::SockRef::from(&client);
     assert_eq!(socket.tcp_keepalive_time().unwrap(), Duration::from_secs(30));
     client.set_keepalive(None).unwrap();

@@ -1,9 +1,9 @@
-//! Whose calls arrive in the hooks: those of shared libraries that are loaded by a program with the
-//! runtime, in C and in Rust; and what is said where they cannot arrive, because the runtime itself
-//! is in a shared library.
+//! Checks that the calls of shared libraries in C and Rust reach the hooks of a program that loads
+//! them. Also checks the report when the hooks are not reached, because the runtime itself is in a
+//! shared library.
 //!
-//! That they arrive from the program's own code, in every kind of build, is what the other tests
-//! show, and `.ci/steps/outside-programs`.
+//! The other tests and `.ci/steps/outside-programs` show that the program's own calls reach the
+//! hooks, in every kind of build.
 
 use std::ffi::{CString, OsStr, c_void};
 use std::io::{Read, Write};

@@ -233,8 +233,8 @@ fn waits_with_the_hooks_off_are_not_reported() {
 
 #[test]
 fn a_read_write_lock_whose_word_is_that_of_a_parked_thread_parks_the_fiber() {
-    // Locked for writing, with readers and writers waiting, the word of a lock is all ones: what
-    // `park` waits for.
+    // If a lock is held for writing while readers and writers wait, its word is all ones. That is
+    // the same value that `park` waits for.
     on_fibers(1, || {
         let lock = Arc::new(std::sync::RwLock::new(0));
         let guard = lock.write().unwrap();

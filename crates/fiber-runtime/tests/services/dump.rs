@@ -74,7 +74,7 @@ fn a_parked_fiber_is_shown_with_what_it_waits_for_and_where() {
     let outer = functions.find("the_outer_function").unwrap_or_else(|| panic!("{functions}"));
     assert!(inner < outer, "{functions}");
     assert!(functions.contains("dump.rs:"), "{functions}");
-    // The dump was read from copies: the fiber goes on as if nothing had been.
+    // The dump has read only copies, so the fiber goes on undisturbed.
     sender.send(6).unwrap();
     assert_eq!(waiting.join().unwrap(), 7);
 }
@@ -178,7 +178,7 @@ fn more_fibers_than_fit_one_piece_are_all_listed_once() {
     assert_eq!(dump.unlisted, 0);
     let lost: Vec<&FiberDump> = dump.fibers.iter().filter(|fiber| fiber.backtrace.is_empty()).collect();
     assert!(lost.is_empty(), "{} fibers without a backtrace: {:?}", lost.len(), lost[0]);
-    // Printed, the backtrace they share stands there once.
+    // The printed dump shows their shared backtrace once.
     let text = dump.to_string();
     assert!(text.lines().count() < COUNT + 100, "{} lines", text.lines().count());
     for fiber in fibers {

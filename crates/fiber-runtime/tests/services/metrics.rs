@@ -50,7 +50,8 @@ fn parked_and_ready_fibers_are_distinguished() {
             fiber.join().unwrap();
         }
     });
-    // The gauge is that of the worker's last look around, which can precede the end of that fiber.
+    // The gauge is from the worker's last look at its timers and events, which can precede the end
+    // of that fiber.
     wait_for("only the ten to be parked", || first(&runtime).parked == 10);
     for fiber in parked {
         fiber.fiber().unpark();
@@ -158,7 +159,7 @@ fn run_times_are_sampled_on_a_busy_worker() {
     runtime.block_on(|| {
         let handle = fiber_runtime::Handle::current();
         let runs = || handle.metrics().workers[0].runs;
-        // The worker never sleeps, so all samples come from its looks around.
+        // The worker never sleeps, so all samples follow its looks at timers and events.
         let start = Instant::now();
         let deadline = start + TIMEOUT;
         while runs().count() < 20 {

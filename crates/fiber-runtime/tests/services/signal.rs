@@ -134,7 +134,7 @@ fn a_signal_is_waited_for_together_with_other_things() {
         assert_eq!(next(), Some(1));
         // It has not been taken by the arm that was not chosen.
         assert_eq!(next(), None);
-        // And while it is waited for.
+        // The signal also arrives while the select waits for it.
         let raiser = std::thread::spawn(move || {
             std::thread::sleep(Duration::from_millis(5));
             signal.raise().unwrap();

@@ -16,7 +16,7 @@ const LOCKERS: [Locker; 4] = [
     |file, waits| if waits { file.lock().is_ok() } else { file.try_lock().is_ok() },
     |file, waits| records(file, if waits { libc::F_OFD_SETLKW } else { libc::F_OFD_SETLK }, 0, 0).is_some(),
     |file, waits| records(file, if waits { libc::F_SETLKW } else { libc::F_SETLK }, 0, 0).is_some(),
-    // SAFETY: plain numbers.
+    // SAFETY: the arguments are plain numbers.
     |file, waits| unsafe {
         libc::lockf(file.as_raw_fd(), if waits { libc::F_LOCK } else { libc::F_TLOCK }, 0) == 0
     },

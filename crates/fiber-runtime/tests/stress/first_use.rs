@@ -1,4 +1,4 @@
-//! The first fibers of a process, while its workers use for the first time what they rest on.
+//! Starts the first fibers of a process while its workers initialise their global state.
 
 use std::sync::mpsc;
 use std::thread;
@@ -10,7 +10,8 @@ use fiber_runtime::spawn;
 
 #[test]
 fn the_first_fibers_of_a_process_run_once_each() {
-    // One process in a hundred failed while a fiber could wait inside of its worker's deque.
+    // The number of processes to try. A fiber that waits inside its worker's deque makes about one
+    // process in a hundred fail.
     const PROCESSES: usize = 300;
 
     if is_child() {

@@ -22,7 +22,8 @@ use fiber_runtime::sim::SplitMix64;
 use fiber_runtime::sync::channel;
 use fiber_runtime::{Runtime, spawn, time};
 
-/// A size: from its variable, else the full one or that for every day.
+/// Returns a size from its environment variable, or else `full` in a full run and `everyday` in
+/// others.
 fn size(variable: &str, everyday: u64, full: u64) -> u64 {
     match std::env::var(variable) {
         Ok(number) => number.parse().unwrap_or_else(|_| panic!("{variable}={number} is not a number")),
@@ -70,7 +71,7 @@ fn memory_is_flat_over_many_spawns() {
                 assert_eq!(sum, 499_500 + 1000 * round);
             }
         };
-        // What is kept for the next fibers: stacks, blocks, queues.
+        // These rounds fill the caches of stacks, blocks and queues before the measurement.
         rounds(spawns / 10);
         let (before, began) = (Holdings::now(), Instant::now());
         rounds(spawns);
@@ -102,7 +103,7 @@ fn idle_workers_give_back_what_a_burst_left_behind() {
             fiber_runtime::park();
         };
         let fibers: Vec<_> = (0..FIBERS).map(|_| fiber_runtime::spawn_local(touch)).collect();
-        // Each time 64 of them start.
+        // Each yield lets 64 new fibers start.
         (0..=FIBERS / 64).for_each(|_| fiber_runtime::yield_now());
         let peak = resident();
         fibers.iter().for_each(|fiber| fiber.fiber().unpark());

@@ -12,12 +12,8 @@ fn main() -> std::io::Result<()> {
     let has = |word: &str| std::env::args().any(|argument| argument == word);
     let builder = Runtime::builder().workers(1).allow_panic_abort(has("allow-abort"));
     let builder = builder.allow_stripped(has("allow-stripped"));
-    #[expect(deprecated, reason = "programs of earlier releases call it")]
-    let runtime = match has("deprecated") {
-        true => builder.clone().build().and_then(|_| builder.build())?,
-        // SAFETY: no fiber waits while it uses a thread-local.
-        false => unsafe { builder.start() }?,
-    };
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let runtime = unsafe { builder.start() }?;
     runtime.block_on(|| {
         sleep();
         if has("channel") {

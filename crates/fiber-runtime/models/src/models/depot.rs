@@ -1,4 +1,5 @@
-//! `stack/cache.rs`: stacks go from worker to worker through the depot, and none is in two hands.
+//! Models `stack/cache.rs`: stacks go from worker to worker through the depot, and no stack has two
+//! owners.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -16,7 +17,7 @@ thread_local! {
     static IN_USE: RefCell<HashSet<usize>> = RefCell::default();
 }
 
-/// A worker's life: more fibers at once than its cache keeps, then its end.
+/// Acts as a worker that runs more fibers at once than its cache has stacks, and then ends.
 fn work(fibers: usize) {
     let mut cache = StackCache::new(false);
     let taken: Vec<_> = (0..fibers).map(|_| cache.take(0).unwrap()).collect();
@@ -43,7 +44,7 @@ fn no_stack_is_in_two_hands_and_none_is_lost() {
         work(3);
         other.join().unwrap();
         while trim(Duration::ZERO) == Trimmed::Some {}
-        // What is left is socket_buffer, for the next iteration.
+        // The remaining stacks are drained, so that the next iteration begins empty.
         let carved = CARVED.replace(0);
         let mut cache = StackCache::new(false);
         let left: HashSet<usize> = (0..carved).map(|_| cache.take(0).unwrap().0).collect();

@@ -15,7 +15,7 @@ mod bucket;
 
 use bucket::{Bucket, Ended};
 
-/// Where threads wait for words: the kernel, whose part is indivisible here.
+/// The model of the kernel's queue of threads that wait for words. Its operations are atomic here.
 struct Kernel(Mutex<VecDeque<Arc<Notify>>>);
 
 impl Kernel {
@@ -203,7 +203,7 @@ fn a_fiber_and_a_thread_pass_a_lock_of_std_to_each_other() {
     });
 }
 
-/// Both wait for it.
+/// A fiber and a thread both wait for a lock of std.
 #[test]
 fn a_fiber_and_a_thread_that_both_wait_both_get_the_lock() {
     explore(1, || {

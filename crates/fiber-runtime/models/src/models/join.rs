@@ -28,7 +28,7 @@ impl Meeting {
         Arc::new(Meeting { word, result: UnsafeCell::new(0), dropped: AtomicUsize::new(0) })
     }
 
-    /// The fiber's end; as shipped, in `Worker::complete`.
+    /// Ends the fiber. This copies the shipped code of `Worker::complete`.
     fn end(&self) {
         // SAFETY: the fiber has not completed, so the result is its own.
         unsafe { *self.result.get() = 7 };
@@ -80,7 +80,7 @@ fn a_joiner_that_gives_up_can_wait_again() {
             thread::spawn(move || meeting.end())
         };
         if !meeting.word.is_complete() && meeting.word.add_waiter(Waiter::current()) {
-            // As shipped, in `Withdraw`: the deadline has passed.
+            // The deadline has passed. This copies the shipped code of `Withdraw`.
             if !meeting.word.is_complete() {
                 meeting.word.withdraw();
             }
@@ -106,7 +106,7 @@ fn an_unwanted_result_is_dropped_once() {
             let meeting = Arc::clone(&meeting);
             thread::spawn(move || meeting.end())
         };
-        // As shipped, in the handle's `Drop`.
+        // This copies the shipped code of the handle's `Drop`.
         if meeting.word.is_complete() || meeting.word.abandon() {
             meeting.drop_result();
         }

@@ -165,8 +165,8 @@ fn a_cancelled_waiter_passes_on_what_it_was_given() {
             })
         };
         shop.bring();
-        // If it comes first it finds the thing there. Otherwise this waiter is behind it in the
-        // line, or comes later.
+        // If the cancelled waiter comes first, it finds the thing there. Otherwise this waiter
+        // queues after it, or comes later.
         let there = cancelled.join();
         if there.unwrap() {
             shop.bring();

@@ -73,7 +73,8 @@ fn a_spawn_is_stolen_from_a_worker_that_does_not_yield() {
 fn a_fiber_placed_at_a_stuck_worker_is_taken_by_another() {
     explore(2, || {
         with_fibers(|[fiber]| {
-            // Worker 0, which the choice falls on, runs and never looks.
+            // The placement chooses worker 0, which is stuck in a fiber and never checks its
+            // queues.
             let (shared, [_stuck, theirs]) = runtime();
             let thief = {
                 let shared = Arc::clone(&shared);
@@ -109,7 +110,8 @@ fn the_count_of_searchers_returns_to_zero() {
                 worker.place(unstarted(fiber));
             }
             thief.join().unwrap();
-            // Half of two workers may search: one. It can begin only if none is counted.
+            // Of two workers, only one may search. So a search can begin only if no searcher is
+            // counted.
             assert!(shared.begin_search(), "a worker is counted as searching for ever");
             assert!(shared.end_search());
         });

@@ -22,7 +22,7 @@ fn timer(delay: Duration) -> (Timer, Arc<AtomicUsize>) {
     (timer, calls)
 }
 
-/// The callback runs, or `cancel` says that it will not: one of the two.
+/// Either the callback runs, or `cancel` says that it will not, but never both.
 ///
 /// Seen failing without the second look at `due` under the lock, in `Shared::run`.
 #[test]

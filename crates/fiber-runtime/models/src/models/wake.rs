@@ -10,7 +10,7 @@ use crate::engine::fiber::wake::{Post, Signals};
 use crate::engine::scheduler::port::Port;
 use crate::sys;
 
-/// As shipped, in `Fiber::post`.
+/// Posts signals to a fiber. This copies the shipped code of `Fiber::post`.
 fn post(port: &'static Port, fiber: &'static Header, signals: Signals) {
     match fiber.wake.post(signals) {
         // SAFETY: a fiber outlives the model; the word says that it is in no inbox.

@@ -3,7 +3,7 @@
 use super::config::Config;
 use crate::metrics::Metrics;
 
-/// No threads.
+/// A pool without threads.
 pub(crate) struct Pool;
 
 impl Pool {

@@ -12,7 +12,7 @@ pub(crate) mod wake;
 #[path = "../../../src/engine/fiber/join/word.rs"]
 pub(crate) mod word;
 
-/// Where a new fiber may start; as shipped.
+/// Where a new fiber may start. This copies the shipped type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Placement {
     Anywhere,
@@ -21,7 +21,7 @@ pub(crate) enum Placement {
 }
 
 pub(crate) mod header {
-    //! The block.
+    //! A stand-in for the header of a fiber.
 
     use std::cell::Cell;
     use std::ptr::NonNull;
@@ -29,7 +29,7 @@ pub(crate) mod header {
     use super::wake::{Signals, WakeWord};
     use crate::primitive::{AtomicBool, AtomicPtr, Ordering, UnsafeCell};
 
-    /// As shipped.
+    /// The phases of a fiber. This copies the shipped type.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub(crate) enum Phase {
         Unstarted,
@@ -94,7 +94,7 @@ pub(crate) mod header {
         }
     }
 
-    /// As shipped: a fiber on its way through a deque or an inbox.
+    /// A fiber on its way through a deque or an inbox. This copies the shipped type.
     pub(crate) struct Unstarted(pub(crate) NonNull<Header>);
 
     // SAFETY: a header is `Sync`, and outlives the model that uses it.
@@ -111,7 +111,7 @@ pub(crate) mod header {
 pub(crate) mod cancel {
     //! The unwinding of a cancelled fiber.
 
-    /// The payload.
+    /// The payload with which a cancelled fiber unwinds.
     pub(crate) struct Cancelled;
 
     pub(crate) fn unwind() -> ! {
@@ -119,7 +119,8 @@ pub(crate) mod cancel {
     }
 }
 
-/// A fiber that is a thread of loom's, by where it sleeps.
+/// A fiber that a loom thread stands in for. It is identified by the waiter on which that thread
+/// sleeps.
 #[derive(Clone)]
 pub(crate) struct Fiber(Waiter);
 

@@ -27,6 +27,7 @@ fn join_all() {
     }
 }
 
-// Here, where it sees what the file shows to its folder only.
+// The models are declared here, so that they see the items that the shipped file shows only to its
+// folder.
 #[path = "../models/timer.rs"]
 mod models;

@@ -1,4 +1,4 @@
-//! What the shipped files lean on, reduced to what a model needs of it.
+//! Minimal stand-ins for what the shipped files depend on.
 
 pub(crate) mod blocking;
 pub(crate) mod deque;
@@ -19,7 +19,7 @@ pub(crate) mod lookups {
 }
 
 pub(crate) mod config {
-    //! Settings.
+    //! A stand-in for the settings of a runtime.
 
     /// The settings that `scheduler/shared.rs` asks for.
     #[derive(Clone, Default)]
@@ -31,7 +31,7 @@ pub(crate) mod config {
 }
 
 pub(crate) mod sys {
-    //! The kernel.
+    //! A stand-in for the system calls.
 
     use std::cell::Cell;
     use std::io;

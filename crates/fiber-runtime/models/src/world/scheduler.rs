@@ -23,7 +23,7 @@ pub(crate) mod run_queues {
 
     pub(crate) use super::ring;
 
-    /// Two of the shipped five.
+    /// Two of the five run queues that a real worker has.
     pub(crate) struct RunQueues {
         pub(crate) started: ring::FiberRing,
         pub(crate) stealable: Deque<Unstarted>,

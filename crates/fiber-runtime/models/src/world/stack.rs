@@ -1,4 +1,4 @@
-//! Stacks that are numbers.
+//! Stand-ins for stacks, which are just numbers here.
 
 #[path = "../../../src/engine/stack/cache.rs"]
 mod cache;
@@ -9,7 +9,7 @@ use std::ops::Range;
 
 pub(crate) const CLASSES: usize = 1;
 
-/// One is over the depot's budget: it empties what it can.
+/// A single stack exceeds the depot's budget, so the depot empties every stack that it can.
 pub(crate) const fn slot_size(_class: u8) -> usize {
     65 << 20
 }
@@ -18,7 +18,7 @@ pub(crate) const fn stack_size(class: u8) -> usize {
     slot_size(class)
 }
 
-/// As shipped, a value without a destructor.
+/// A stack. Like the shipped one, it is a value without a destructor.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FiberStack(pub(crate) usize);
 

@@ -6,8 +6,8 @@ use std::sync::Mutex;
 use loom::sync::atomic::{AtomicUsize, Ordering};
 
 loom::lazy_static! {
-    /// One operation on this is where another thread may come in, and what orders two critical
-    /// sections.
+    /// Each critical section makes one operation on this atomic. That lets loom switch threads
+    /// there, and orders the sections.
     static ref TURN: AtomicUsize = AtomicUsize::new(0);
 }
 

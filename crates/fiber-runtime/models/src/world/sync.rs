@@ -5,6 +5,7 @@ pub(crate) mod wait;
 
 pub(crate) use crate::spin::Spin;
 
-// Here, where it sees what the files show to their folder only.
+// The models are declared here, so that they see the items that the shipped files show only to
+// their folder.
 #[path = "../models/locks.rs"]
 mod models;

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use loom::sync::Notify;
 
-/// As shipped.
+/// The label of a wait for a lock of std. This copies the shipped constant.
 pub(crate) const STD_LOCK: &str = "std::sync lock";
 
 /// A thread that waits. It has a notification of its own: for loom, an `unpark` makes everything
@@ -21,7 +21,7 @@ impl PartialEq for Waiter {
     }
 }
 
-/// As the shipped one.
+/// Why a wait has ended. This copies the shipped type.
 #[must_use]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Woken {
@@ -31,12 +31,12 @@ pub(crate) enum Woken {
 }
 
 impl Waiter {
-    /// For a thread that has not begun.
+    /// Returns a waiter for a thread that has not begun yet.
     pub(super) fn new() -> Waiter {
         Waiter(Arc::new(Notify::new()))
     }
 
-    /// The calling thread is the one that this was made for.
+    /// Makes this the waiter of the calling thread.
     pub(super) fn settle(self) {
         PARKER.with(|parker| *parker.borrow_mut() = self.0);
     }
@@ -50,7 +50,8 @@ impl Waiter {
     }
 }
 
-/// As shipped, but always by way of the handle: no thread of loom's runs two fibers.
+/// A waiter in a queue. Unlike the shipped one, it is always woken through its handle, because no
+/// loom thread runs two fibers.
 #[derive(Debug)]
 pub(crate) struct Sleeper(Waiter);
 
@@ -87,12 +88,12 @@ pub(crate) fn wait(_label: &'static str, deadline: Option<Instant>) -> Woken {
         loom::thread::yield_now();
         return Woken::TimedOut;
     }
-    // It may return without a reason, as the shipped one.
+    // The wait may return spuriously, as the shipped one may.
     Waiter::current().0.wait();
     Woken::Signal
 }
 
-/// As [`wait`]: no model cancels what waits so.
+/// Works as [`wait`], because no model cancels a fiber in such a wait.
 pub(crate) fn wait_uncancelled(label: &'static str, deadline: Option<Instant>) -> Woken {
     wait(label, deadline)
 }

@@ -1,31 +1,31 @@
-//! What is read of fibers while they may not run: a bounded copy, made by the worker that owns
-//! them.
+//! `Capture`: a bounded copy of the state of fibers, which their worker makes while they are
+//! suspended.
 //!
-//! A capture is a piece of memory, allocated by the asker and filled on the worker's thread:
-//! between two resumes, or, if the worker does not get there, in a signal handler that has
-//! interrupted its running fiber. So filling it takes no lock and allocates nothing. Stacks are
-//! copied as they are; unwinding and names of functions are made of the copy later, on the asker's
-//! thread, while the worker goes on. A worker with many fibers is asked piece by piece.
+//! The thread that asks for a capture allocates it, and the worker's thread fills it between two
+//! resumes. If one fiber keeps the worker, a signal handler interrupts that fiber and fills the
+//! capture. So filling takes no lock and allocates nothing. Stacks are copied as they are. The
+//! asking thread later unwinds the copies and finds the names of functions, while the worker goes
+//! on. A worker with many fibers is asked piece by piece.
 
 use crate::engine::fiber::header::{Header, Phase};
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::registers::{self, Registers};
 
-/// Fibers in one piece.
+/// The most fibers in one piece.
 const MAX_RECORDS: usize = 1024;
-/// Words of stacks in one piece: 2 MiB.
+/// The most words of stacks in one piece, which are 2 MiB.
 const MAX_WORDS: usize = 256 << 10;
-/// Words of one suspended fiber's stack. The innermost frames are in them; deeper ones may be
-/// missing.
+/// The most words that are copied of a suspended fiber's stack. They hold the innermost frames, so
+/// outer frames may be missing.
 const MAX_SUSPENDED: usize = 2 << 10;
-/// Words of a running fiber's stack.
+/// The most words that are copied of a running fiber's stack.
 const MAX_RUNNING: usize = 8 << 10;
-/// Fibers that have not started in one piece.
+/// The most fibers in one piece that have not started.
 const MAX_UNSTARTED: usize = MAX_RECORDS / 2;
 /// Bytes of a name that are kept.
 const MAX_NAME: usize = 120;
 
-/// A name in place, cut if it is very long.
+/// A name that is stored inline, and truncated if it is very long.
 #[derive(Clone, Copy)]
 pub(crate) struct Name {
     bytes: [u8; MAX_NAME],
@@ -72,17 +72,17 @@ pub(crate) struct Record {
     pub(crate) stack: Option<StackCopy>,
 }
 
-/// What the asker needs.
+/// The fibers that a capture should describe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wanted {
     /// The fiber that runs, and nothing else.
     Running,
-    /// Every fiber, from this place of the worker's table of started fibers on; those that have not
-    /// started, and the one that runs, with the first piece.
+    /// Every fiber from this index of the worker's table of started fibers on. The first piece also
+    /// has the running fiber and those that have not started.
     All(u32),
 }
 
-/// See the module's documentation.
+/// The records and the copied stacks of some fibers of one worker.
 pub(crate) struct Capture {
     pub(crate) wanted: Wanted,
     pub(crate) records: Vec<Record>,
@@ -94,7 +94,7 @@ pub(crate) struct Capture {
 }
 
 impl Capture {
-    /// Room for one piece.
+    /// Allocates room for one piece.
     pub(crate) fn new(wanted: Wanted) -> Self {
         let (records, words) = match wanted {
             Wanted::Running => (1, MAX_RUNNING),
@@ -128,16 +128,18 @@ impl Capture {
         self.fill_started(worker, from);
     }
 
-    /// Fills the capture in a signal handler on the worker's thread, which `registers` describe if
-    /// they are known. False: no fiber was interrupted, so nothing of the worker may be read.
+    /// Fills the capture in a signal handler on the worker's thread. `registers` are those of the
+    /// interrupted code, if they are known. Returns false if no fiber was interrupted, in which
+    /// case the worker's state must not be read.
     pub(crate) fn fill_interrupted(&mut self, worker: &Worker, registers: Option<Registers>) -> bool {
         let Some(fiber) = worker.running_fiber() else { return false };
         // SAFETY: the current fiber has not ended, and cannot while the handler runs.
         let fiber = unsafe { fiber.as_ref() };
         self.interrupted = true;
         let frames = registers::frames_of(fiber);
-        // Elsewhere: on a stack that the fiber has switched to by itself, or the worker is about to
-        // switch to or from the fiber. Then the worker's table may be half written.
+        // If the stack pointer is outside the fiber's stack, the fiber has switched to another
+        // stack by itself, or the worker is switching to or from the fiber. The worker's table may
+        // then be half written.
         let on_its_stack = registers.is_some_and(|registers| frames.contains(&registers.sp));
         if !matches!(self.wanted, Wanted::All(from) if from > 0) {
             let mut running = record(fiber, 0);
@@ -165,7 +167,7 @@ impl Capture {
             }
             let suspended = matches!(fiber.phase.get(), Phase::Parked | Phase::Ready);
             if fiber.phase.get() == Phase::Running && self.interrupted {
-                // Recorded already.
+                // The running fiber has been recorded already.
                 return true;
             }
             let mut record = record(fiber, now);

@@ -16,30 +16,31 @@ use crate::engine::scheduler::shared::Shared;
 use crate::engine::scheduler::worker::Worker;
 use crate::spin::Spin;
 
-/// How long a worker has for an answer before its thread is interrupted. A worker whose fibers
+/// How long a worker may take to answer before its thread is interrupted. A worker whose fibers
 /// yield answers in a tenth of a millisecond, if the system lets it run.
 const TIMEOUT: Duration = Duration::from_millis(200);
 
-/// How long a worker has if it ran no fiber when it was interrupted, or could not be interrupted.
+/// How long a worker may take to answer if it ran no fiber when it was interrupted, or could not be
+/// interrupted.
 const LONG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A capture on its way to a worker and back.
 struct Request {
-    /// Empty when the asker has given up.
+    /// `None` while the worker fills the capture, and after the asking thread has given up.
     capture: Spin<Option<Capture>>,
     answered: AtomicBool,
     asker: Thread,
 }
 
 impl Request {
-    /// The worker's side: fills the capture if it is still wanted.
+    /// Fills the capture on the worker's thread, if it is still wanted.
     fn answer(&self, worker: &Worker) {
         if let Some(mut capture) = self.capture.lock(Option::take) {
             capture.fill(worker);
             self.capture.lock(|slot| {
                 *slot = Some(capture);
-                // Release pairs with the Acquire in `ask`. Under the lock: a thread that finds the
-                // capture knows whether it is full.
+                // Release pairs with the Acquire in `ask`. The flag is set under the lock, so a
+                // thread that finds the capture knows whether it is full.
                 self.answered.store(true, Ordering::Release);
             });
             self.asker.unpark();
@@ -47,7 +48,8 @@ impl Request {
     }
 }
 
-/// Sends a request and waits for the answer. `None`: the worker has not begun to answer in time.
+/// Sends a request and waits for the answer. Returns `None` if the worker has not begun to answer
+/// in time.
 fn ask(port: &'static Port, capture: Capture, timeout: Duration) -> Option<Capture> {
     let request = Arc::new(Request {
         capture: Spin::new(Some(capture)),
@@ -62,8 +64,8 @@ fn ask(port: &'static Port, capture: Capture, timeout: Duration) -> Option<Captu
         if left.is_zero()
             && let Some(capture) = request.capture.lock(Option::take)
         {
-            // Taken back before the worker began, or answered an instant ago. While the worker
-            // fills it, it is nowhere.
+            // The capture is in the request, so the worker has either not begun or has just
+            // answered. While the worker fills the capture, the request holds none.
             return request.answered.load(Ordering::Acquire).then_some(capture);
         }
         std::thread::park_timeout(left.max(Duration::from_millis(1)));
@@ -71,7 +73,7 @@ fn ask(port: &'static Port, capture: Capture, timeout: Duration) -> Option<Captu
     request.capture.lock(Option::take)
 }
 
-/// Describes every fiber of a runtime. Blocks the thread; not for fibers.
+/// Describes every fiber of a runtime. This blocks the thread, so fibers must not call it.
 pub(super) fn collect(shared: &Shared, symboliser: &mut Symboliser) -> RuntimeDump {
     let mut dump = RuntimeDump {
         name: shared.config().name.clone(),
@@ -116,7 +118,7 @@ fn collect_worker(
                     stuck = true;
                     capture
                 } else if let Some(capture) = ask(port, capture, LONG_TIMEOUT) {
-                    // It was between two fibers: slow, not stuck.
+                    // The worker was between two fibers, so it is slow but not stuck.
                     capture
                 } else {
                     return unreachable_worker(port, index, fibers);
@@ -134,8 +136,8 @@ fn collect_worker(
     }
 }
 
-/// The worker neither answers nor can be interrupted: all that is known is the fiber it resumed
-/// last.
+/// Describes a worker that neither answers nor can be interrupted. Only the fiber that it resumed
+/// last is known.
 fn unreachable_worker(port: &'static Port, index: usize, fibers: &mut Vec<FiberDump>) -> Answer {
     if let Some((id, name)) = port.running.identify() {
         fibers.push(FiberDump {
@@ -149,7 +151,7 @@ fn unreachable_worker(port: &'static Port, index: usize, fibers: &mut Vec<FiberD
     Answer::Silent
 }
 
-/// Turns a record into what is shown.
+/// Converts a record into the description of its fiber.
 pub(super) fn describe(
     record: &Record,
     capture: &Capture,
@@ -177,7 +179,8 @@ pub(super) fn describe(
     }
 }
 
-/// The fibers of the calling thread's own worker: for simulations, whose only thread is asking.
+/// Captures the fibers of the calling thread's own worker. A simulation needs this, because it has
+/// no other thread that could ask.
 pub(super) fn collect_own(worker: &Worker) -> Vec<Capture> {
     let mut captures = Vec::new();
     let mut from = 0;

@@ -30,7 +30,7 @@ use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::registers;
 use crate::sys;
 
-/// See the module's documentation.
+/// The signal that interrupts a worker. It is ignored by default, and programs rarely use it.
 const SIGNAL: i32 = libc::SIGURG;
 
 /// How long a thread may take to get to the handler. One that takes longer is not running (SIGSTOP,
@@ -56,10 +56,10 @@ static SLOT: Slot = Slot {
     capture: AtomicPtr::new(null_mut()),
 };
 
-/// Held by the asker.
+/// The thread that asks for a capture holds this lock, so one capture is in flight at a time.
 static ASKER: Mutex<()> = Mutex::new(());
 
-/// What SIGURG did before: the address of a leaked `sigaction`.
+/// The address of a leaked `sigaction` with the earlier handler of SIGURG.
 static PREVIOUS: AtomicUsize = AtomicUsize::new(0);
 
 /// The result of an attempt.
@@ -74,8 +74,8 @@ pub(crate) enum Interrupted {
     Silent,
 }
 
-/// Fills `capture` on the thread that drives the worker of `port`, whatever that thread does.
-/// Blocks; not for fibers.
+/// Fills `capture` on the thread that drives the worker of `port`, whatever that thread does. This
+/// blocks the thread, so fibers must not call it.
 pub(crate) fn capture(port: &'static Port, capture: &mut Capture) -> Interrupted {
     install();
     let thread = port.thread();
@@ -85,7 +85,7 @@ pub(crate) fn capture(port: &'static Port, capture: &mut Capture) -> Interrupted
     let _alone = ASKER.lock().unwrap_or_else(PoisonError::into_inner);
     SLOT.port.store(std::ptr::from_ref(port).cast_mut(), Ordering::Relaxed);
     SLOT.capture.store(capture, Ordering::Relaxed);
-    // Release publishes the two above and the capture.
+    // Release publishes the two stores above, and the capture.
     SLOT.state.store(ASKED, Ordering::Release);
     if sys::signal_thread(thread, SIGNAL).is_err() {
         SLOT.state.store(IDLE, Ordering::Relaxed);
@@ -94,7 +94,8 @@ pub(crate) fn capture(port: &'static Port, capture: &mut Capture) -> Interrupted
     let began = Instant::now();
     loop {
         match SLOT.state.load(Ordering::Acquire) {
-            // Once it fills it comes to an end soon, and the capture is not ours before.
+            // Only a request that the handler has not begun can be withdrawn. A handler that has
+            // begun finishes soon, and owns the capture until then.
             ASKED if began.elapsed() > TIMEOUT => {
                 if SLOT.state.compare_exchange(ASKED, IDLE, Ordering::Acquire, Ordering::Relaxed).is_ok() {
                     return Interrupted::Silent;
@@ -128,7 +129,7 @@ fn install() {
     });
 }
 
-/// The signal handler. See the module's documentation.
+/// Fills the capture if this thread was asked for one. Other signals go to the earlier handler.
 extern "C" fn handler(signal: i32, info: *mut libc::siginfo_t, context: *mut libc::c_void) {
     let asked = Worker::with_current(|worker| {
         let is_ours = || SLOT.port.load(Ordering::Relaxed).cast_const() == std::ptr::from_ref(worker.port());
@@ -137,8 +138,8 @@ extern "C" fn handler(signal: i32, info: *mut libc::siginfo_t, context: *mut lib
         {
             return false;
         }
-        // Read again, ordered by the exchange: an asker that gave up may have been followed by
-        // another's.
+        // The exchange orders this second check. The first request may have been withdrawn
+        // meanwhile, and replaced by one for another thread.
         let ours = is_ours();
         if !ours {
             SLOT.state.store(ASKED, Ordering::Release);

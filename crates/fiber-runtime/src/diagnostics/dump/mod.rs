@@ -9,13 +9,13 @@
 //!   unwinds the copied stacks, names the functions           goes on
 //! ```
 //!
-//! Nothing is recorded in advance: a fiber's suspended stack says where it is, its header what it
-//! waits for.
+//! Nothing is recorded in advance. A suspended fiber's stack shows where it is, and its header
+//! shows what it waits for.
 //!
-//! - [`capture`]: the copy; [`interrupt`]: the signal.
-//! - [`collect`]: asking workers; [`unwind`], [`symbols`]: from stacks to functions; [`report`]:
-//!   what is shown.
-//! - [`signal`]: a dump on SIGUSR1.
+//! - [`capture`] copies the state of fibers, and [`interrupt`] does so in a signal handler.
+//! - [`collect`] asks the workers. [`unwind`] and [`symbols`] turn stacks into functions, and
+//!   [`report`] has the result.
+//! - [`signal`] prints a dump on SIGUSR1.
 
 #[cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "nothing is unwound there"))]
 pub(crate) mod capture;
@@ -43,7 +43,7 @@ use symbols::Symboliser;
 /// The runtimes of the process.
 static RUNTIMES: Mutex<Vec<Weak<Shared>>> = Mutex::new(Vec::new());
 
-/// A runtime has been built: dumps of the process will list it.
+/// Adds a new runtime to those that dumps of the process list.
 pub(crate) fn register(shared: &SharedRef) {
     let mut runtimes = RUNTIMES.lock().unwrap_or_else(PoisonError::into_inner);
     runtimes.retain(|runtime| runtime.strong_count() > 0);
@@ -80,7 +80,8 @@ pub fn dump() -> Dump {
     Dump { runtimes: collect_all(runtimes) }
 }
 
-/// Describes every fiber of one runtime; of the simulation when called in one.
+/// Describes every fiber of one runtime. In a simulation, it describes the fibers of the
+/// simulation.
 pub(crate) fn dump_one(shared: &SharedRef) -> RuntimeDump {
     if let Some(dump) = simulated() {
         return dump;
@@ -89,8 +90,8 @@ pub(crate) fn dump_one(shared: &SharedRef) -> RuntimeDump {
     dumps.pop().expect("one runtime gives one dump")
 }
 
-/// Describes every fiber of one runtime, those of `own` included: a worker of the calling thread,
-/// which it does not drive at the moment.
+/// Describes every fiber of one runtime, including those of `own`. That is a worker which belongs
+/// to the calling thread, but which the thread does not drive at the moment.
 pub(crate) fn dump_with(shared: &SharedRef, own: Option<&Worker>) -> RuntimeDump {
     let mut dump = dump_one(shared);
     let captures = own.map(collect::collect_own).unwrap_or_default();
@@ -103,8 +104,8 @@ pub(crate) fn dump_with(shared: &SharedRef, own: Option<&Worker>) -> RuntimeDump
     dump
 }
 
-/// Asks from a thread that is no worker: the caller's if it is one, else a new one, for whose end
-/// the fiber waits.
+/// Asks the workers from a thread that is not a worker. A plain thread asks by itself. A fiber
+/// starts a new thread, and waits for its end.
 fn collect_all(runtimes: Vec<SharedRef>) -> Vec<RuntimeDump> {
     let collect = |runtimes: Vec<SharedRef>| {
         let mut symboliser = Symboliser::new();
@@ -119,12 +120,13 @@ fn collect_all(runtimes: Vec<SharedRef>) -> Vec<RuntimeDump> {
         {
             return dumps;
         }
-        // Without a thread the worker asks itself, by signal.
+        // If no thread can be started, the calling worker asks, and captures its own fibers by a
+        // signal.
     }
     collect(runtimes)
 }
 
-/// The fibers of the simulation the caller is in. They stand still while it asks.
+/// Describes the fibers of the caller's simulation. They do not run meanwhile.
 fn simulated() -> Option<RuntimeDump> {
     let captures =
         Worker::with_current(|worker| worker.sim().map(|_| collect::collect_own(worker))).flatten()?;
@@ -137,7 +139,8 @@ fn simulated() -> Option<RuntimeDump> {
         }
         fibers
     };
-    // Not on the fiber's stack: naming functions takes more than it may have.
+    // Another thread finds the names of functions, because that may need more stack than the fiber
+    // has.
     let fibers = disabled(|| std::thread::scope(|scope| scope.spawn(describe).join())).unwrap_or_default();
     let workers = vec![WorkerDump { index: 0, answer: Answer::Answered }];
     Some(RuntimeDump { name: "sim".to_owned(), workers, fibers, unlisted: 0 })

@@ -1,4 +1,4 @@
-//! What a dump shows.
+//! The types that make up a dump, and how they are printed.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -14,15 +14,15 @@ pub enum FiberState {
     NotStarted,
     /// It can go on and waits for its worker.
     Ready,
-    /// It has its worker, and has had it for long: a worker whose fibers yield answers with none
-    /// running.
+    /// It is running, and has kept its worker for a long time. A worker whose fibers yield answers
+    /// between two fibers, and so reports none as running.
     Running,
     /// It waits.
     Parked {
-        /// For what: `sleep`, `recv`, `mutex`, ...
+        /// What the fiber waits for, such as `sleep`, `recv` or `mutex`.
         waits_for: &'static str,
-        /// For how long. Too long by up to a tenth of a millisecond: a wait begins at its worker's
-        /// last look at the clock.
+        /// How long the fiber has waited. The value is up to a tenth of a millisecond too high,
+        /// because it counts from the worker's last reading of the clock.
         since: Duration,
     },
 }
@@ -50,8 +50,9 @@ pub struct FiberDump {
     pub state: FiberState,
     /// The worker it belongs to; `None` if it has not started.
     pub worker: Option<usize>,
-    /// Where it was. Empty if it has not started, on processors other than x86-64, and for the
-    /// running fiber of a worker whose thread did not react.
+    /// The functions that the fiber was in. The backtrace is empty if the fiber has not started, on
+    /// processors other than x86-64, and for the running fiber of a worker whose thread did not
+    /// react.
     pub backtrace: Backtrace,
 }
 
@@ -68,19 +69,19 @@ impl fmt::Display for FiberDump {
     }
 }
 
-/// How a worker's fibers came to be known.
+/// How the dump has learned the fibers of a worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Answer {
     /// The worker listed its fibers between two runs.
     Answered,
-    /// It was in one fiber the whole time: its thread was interrupted.
+    /// One fiber kept the worker all the time, so the worker's thread was interrupted.
     Interrupted,
     /// The worker's thread did not react: it is stopped, in an uninterruptible sleep, or blocks
     /// SIGURG. At most the fiber it runs is known.
     Silent,
-    /// No thread drives it: it is the caller's, between two calls of `block_on`. Its fibers are not
-    /// listed.
+    /// No thread drives the worker, because it is the caller's worker between two calls of
+    /// `block_on`. Its fibers are not listed.
     Away,
 }
 
@@ -90,7 +91,7 @@ pub enum Answer {
 pub struct WorkerDump {
     /// The worker's number, from 0.
     pub index: usize,
-    /// How its fibers came to be known.
+    /// How the dump has learned the fibers of this worker.
     pub answer: Answer,
 }
 
@@ -107,8 +108,8 @@ pub struct RuntimeDump {
     pub workers: Vec<WorkerDump>,
     /// The runtime's fibers.
     pub fibers: Vec<FiberDump>,
-    /// Fibers that exist and are not listed: of workers that are away or silent, and those beyond
-    /// the first few hundred of each worker that have not started.
+    /// The number of fibers that exist but are not listed. These are the fibers of workers that are
+    /// away or silent, and the un-started fibers beyond the first few hundred of each worker.
     pub unlisted: u64,
 }
 
@@ -143,7 +144,8 @@ impl fmt::Display for RuntimeDump {
             });
             groups[place].push(fiber);
         }
-        // What is alone of its kind is what one looks for.
+        // Small groups come first, because a fiber with a unique backtrace is usually the
+        // interesting one.
         groups.sort_by_key(Vec::len);
         for group in groups {
             for fiber in &group {
@@ -164,7 +166,7 @@ impl fmt::Display for RuntimeDump {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Dump {
-    /// One dump a runtime.
+    /// The dump of each runtime.
     pub runtimes: Vec<RuntimeDump>,
 }
 

@@ -19,8 +19,8 @@ static WAKE: AtomicI32 = AtomicI32::new(-1);
 /// too.
 ///
 /// # Errors
-/// `EINVAL` for a signal that cannot be caught; what the system says when it has no thread or
-/// descriptor to give.
+/// Fails with `EINVAL` for a signal that cannot be caught, or the system's error if it has no
+/// thread or descriptor left.
 pub fn dump_on_signal(signal: i32) -> io::Result<()> {
     start_thread()?;
     // SAFETY: all-zero is a valid sigaction; the structure lives through the call; the handler
@@ -53,8 +53,8 @@ fn serve(wake: &OwnedFd) {
     loop {
         match sys::read(wake.as_raw_fd(), &mut count) {
             Ok(_) => {
-                // One write: lines of other threads do not come in between. A failure cannot be
-                // reported.
+                // The dump is written in one call, so that lines of other threads do not interleave
+                // with it. A failure cannot be reported.
                 let text = super::dump().to_string();
                 let _ = io::stderr().lock().write_all(text.as_bytes());
             }

@@ -1,7 +1,8 @@
-//! From addresses to names of functions.
+//! Finds the names of the functions at the addresses of a backtrace.
 //!
-//! Done on the asker's thread: it reads the program's file and may take a while the first time. A
-//! dump of many fibers has few different addresses, so each is looked up once.
+//! This runs on the thread that asks for the dump, because it reads the program's file and may be
+//! slow the first time. A dump of many fibers has few different addresses, so each is looked up
+//! once.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -26,14 +27,16 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// The file, with this crate's folder named as in its repository: a package adds the version.
+    /// Returns the source file. The folder of this crate gets its name in the repository, without
+    /// the version that a package adds.
     pub(crate) fn source(&self) -> String {
         let file = self.file.as_deref().and_then(Path::to_str).unwrap_or_default();
         file.replace(concat!("fiber-runtime-", env!("CARGO_PKG_VERSION")), "fiber-runtime")
     }
 
-    /// Whether it belongs to how a fiber is entered and switched. With full debug information the
-    /// function has its path, with line tables only its bare name, but then its file is known.
+    /// Whether the function is part of the code that enters and switches fibers. With full debug
+    /// information a function has its path. With line tables only, it has a bare name, but its file
+    /// is known.
     fn is_plumbing(&self) -> bool {
         const FUNCTIONS: [&str; 8] = [
             "corosensei::",
@@ -115,8 +118,8 @@ impl Backtrace {
     }
 }
 
-/// One function a line. The alternate form (`{:#}`) shows those of the fiber's entry and switch as
-/// well.
+/// Prints one function on each line. The alternate form (`{:#}`) also shows the functions that
+/// enter and switch the fiber.
 impl fmt::Display for Backtrace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let all = f.alternate();
@@ -132,8 +135,8 @@ impl fmt::Display for Backtrace {
 
 #[cfg(feature = "hook")]
 impl Backtrace {
-    /// The backtrace of a stack that was unwound in place, by the addresses to return to, without
-    /// the first frames that are `own`. Allocates and reads files.
+    /// Returns the backtrace for the return addresses of a stack that was unwound in place. It
+    /// leaves out the leading frames for which `own` is true. This allocates and reads files.
     pub(crate) fn of_addresses(addresses: &[u64], own: impl Fn(&Frame) -> bool, cut: bool) -> Backtrace {
         let frames = addresses.iter().flat_map(|&address| functions_at(address, false));
         let frames: Vec<_> = frames.skip_while(|frame| own(frame)).collect();
@@ -141,7 +144,7 @@ impl Backtrace {
     }
 }
 
-/// Unwinds and names. Made for one dump.
+/// Unwinds the stacks of one dump, and finds the names of their functions.
 pub(crate) struct Symboliser {
     unwinder: Unwinder,
     known: HashMap<(u64, bool), Vec<Arc<Frame>>>,
@@ -170,8 +173,8 @@ impl Symboliser {
         Backtrace { frames, cut: stack.cut }
     }
 
-    /// The functions at an address: more than one where some were inlined. `exact`: the address is
-    /// that of an instruction, not the one a call returns to.
+    /// Returns the functions at an address, which are several if some were inlined. `exact` says
+    /// that the address is that of an instruction, and not a return address.
     fn functions(&mut self, address: u64, exact: bool) -> &[Arc<Frame>] {
         self.known.entry((address, exact)).or_insert_with(|| functions_at(address, exact))
     }
@@ -185,7 +188,7 @@ fn functions_at(address: u64, exact: bool) -> Vec<Arc<Frame>> {
     backtrace::resolve(lookup as *mut _, |symbol| {
         frames.push(Arc::new(Frame {
             address,
-            // Without the hash that ends a mangled name.
+            // The alternate form leaves out the hash at the end of a mangled name.
             function: symbol.name().map(|name| format!("{name:#}")),
             file: symbol.filename().map(Path::to_owned),
             line: symbol.lineno(),

@@ -1,9 +1,9 @@
-//! From a copied stack to the addresses of its frames.
+//! Finds the addresses of the frames in a copied stack.
 //!
 //! Unwinding follows the call frame information (`.eh_frame`) that every program has for panics, so
 //! it needs neither frame pointers nor debug information. The tables of all loaded modules are
-//! copied while the loader holds still, because a library may be unloaded while they are in use.
-//! Done on the asker's thread.
+//! copied under the loader's lock, because a library may be unloaded while they are in use. This
+//! runs on the thread that asks for the dump.
 
 /// Frames of one backtrace, at most.
 const MAX_FRAMES: usize = 256;
@@ -52,7 +52,8 @@ mod x86_64 {
             let start = UnwindRegsX86_64::new(registers.ip, registers.sp, registers.bp);
             let mut frames = self.unwinder.iter_frames(registers.ip, start, &mut self.cache, &mut read);
             let mut addresses = Vec::new();
-            // An error is how most backtraces end: at the fiber's base, outside of the copy.
+            // Most backtraces end with an error, when the unwinder reaches the fiber's base or
+            // leaves the copy.
             while let Ok(Some(frame)) = frames.next() {
                 addresses.push(frame.address());
                 if addresses.len() == MAX_FRAMES {
@@ -111,7 +112,8 @@ mod x86_64 {
         }
         let distance = i32::from_le_bytes(index_bytes.get(4..8)?.try_into().ok()?);
         let frames = (index.p_vaddr + 4).checked_add_signed(i64::from(distance))?;
-        // Its length is not written anywhere; it ends before its segment does.
+        // The length of `.eh_frame` is not recorded, but the section ends no later than its
+        // segment.
         let segment =
             loaded().find(|header| (header.p_vaddr..header.p_vaddr + header.p_memsz).contains(&frames))?;
         let frames_end = segment.p_vaddr + segment.p_memsz;
@@ -130,7 +132,7 @@ mod x86_64 {
     /// # Safety
     /// `length` bytes at `address` are mapped readable and do not change.
     unsafe fn bytes(address: u64, length: u64) -> Vec<u8> {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { std::slice::from_raw_parts(address as *const u8, length as usize) }.to_vec()
     }
 }
@@ -139,7 +141,7 @@ mod x86_64 {
 mod elsewhere {
     use crate::diagnostics::dump::capture::{Capture, StackCopy};
 
-    /// No unwinder: backtraces are empty.
+    /// This platform has no unwinder, so its backtraces are empty.
     pub(crate) struct Unwinder;
 
     impl Unwinder {

@@ -1,11 +1,12 @@
 //! The monitor: one thread of the process that looks for fibers which hold their worker too long.
 //!
-//! Workers do nothing for it. They count their resumes anyway, and say which fiber they run; the
-//! monitor reads both every half limit. If a worker is awake and its count does not change, a fiber
-//! has not yielded. The kernel then reports what the worker's thread does ([`thread_state`]). A
-//! fiber that has computed, or blocked in a system call, for the limit is reported ([`report`]).
-//! One whose thread waits for a processor is not: the machine is busy, and not the fiber. A
-//! sleeping worker is woken to take the un-started fibers that are queued behind it.
+//! Workers do no extra work for the monitor. They count their resumes anyway, and say which fiber
+//! they run; the monitor reads both every half limit. If a worker is awake and its count does not
+//! change, a fiber has not yielded. The kernel then reports what the worker's thread does
+//! ([`thread_state`]). A fiber that has computed, or blocked in a system call, for the limit is
+//! reported ([`report`]). A fiber whose thread waits for a processor is not reported, because a
+//! busy machine is not its fault. A sleeping worker is woken to take the un-started fibers that are
+//! queued at the held worker.
 //!
 //! The monitor looks less often while it finds all workers asleep, at most every five limits: a
 //! process with little to do stays nearly as quiet as it is without a monitor. When no worker has
@@ -31,8 +32,8 @@ use sample::{Seen, WorkerSample};
 /// The pause between two looks doubles while all workers are asleep, up to this many times the
 /// shortest.
 const MAX_SLOWDOWN: u32 = 10;
-/// Looks that have found no worker awake and no fiber resumed before the monitor sleeps without a
-/// timeout.
+/// The monitor sleeps without a timeout after this many looks that have found no worker awake and
+/// no fiber resumed.
 const QUIET_LOOKS: u32 = 8;
 /// The monitor looks no more often than this, whatever the limits are.
 const MIN_TICK: Duration = Duration::from_micros(500);
@@ -41,7 +42,7 @@ const MAX_TICK: Duration = Duration::from_secs(1);
 static MONITOR: Mutex<Monitor> = Mutex::new(Monitor { thread: None, new: Vec::new() });
 
 struct Monitor {
-    /// Started with the first runtime that has a limit.
+    /// The monitor's thread. It starts with the first runtime that has a limit.
     thread: Option<Thread>,
     /// Runtimes the thread has not seen yet.
     new: Vec<New>,
@@ -53,7 +54,7 @@ struct New {
     on_hog: Option<OnHog>,
 }
 
-/// A runtime with a limit for hogs has been built.
+/// Lets the monitor watch a new runtime that has a limit for hogs.
 pub(crate) fn watch(shared: &SharedRef, on_hog: Option<OnHog>) -> std::io::Result<()> {
     let mut monitor = MONITOR.lock().unwrap_or_else(PoisonError::into_inner);
     monitor.new.push(New { shared: Arc::downgrade(shared), on_hog });
@@ -67,7 +68,7 @@ pub(crate) fn watch(shared: &SharedRef, on_hog: Option<OnHog>) -> std::io::Resul
     Ok(())
 }
 
-/// The monitor's life.
+/// Runs the loop of the monitor's thread.
 fn run() {
     alarm::set_monitor(std::thread::current());
     let mut watches: Vec<WorkerSample> = Vec::new();

@@ -1,5 +1,5 @@
-//! What the monitor says of a hog, and where: one line for `tracing` or standard error, the whole
-//! report for the callback.
+//! Reports a hog, which is a fiber that holds its worker too long. `tracing` or standard error gets
+//! one line, and the callback gets the whole report.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -15,8 +15,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 const STDERR_INTERVAL: Duration = Duration::from_secs(600);
 /// A worker that is blocked for less is not worth a line on standard error.
 const STDERR_LIMIT: Duration = Duration::from_millis(100);
-/// Modules may be loaded meanwhile, and what is known of their functions takes memory: forgotten
-/// when unused for long.
+/// The names of functions are dropped after this time without use. They take memory, and further
+/// modules may have been loaded meanwhile.
 const SYMBOLS_KEPT: Duration = Duration::from_secs(60);
 
 /// A fiber that has computed, or blocked its worker, for longer than the limit.
@@ -25,18 +25,19 @@ const SYMBOLS_KEPT: Duration = Duration::from_secs(60);
 pub struct HogReport {
     /// The runtime's name.
     pub runtime: String,
-    /// The worker, from 0.
+    /// The worker's number, from 0.
     pub worker: usize,
     /// The fiber's number.
     pub fiber: u64,
     /// The fiber's name, cut to 120 bytes.
     pub name: Option<String>,
-    /// How long it has held the worker, at least; it began up to a limit earlier.
+    /// The least time for which the fiber has held the worker. The true time is up to one limit
+    /// longer.
     pub held: Duration,
-    /// How much of that its thread had a processor. Far less than `held`: it is blocked, or the
-    /// system also ran others.
+    /// The CPU time that the worker's thread got during `held`. If it is far less than `held`, the
+    /// fiber is blocked, or the system also ran other threads.
     pub processor: Option<Duration>,
-    /// The system call that blocks the worker's thread, by its name or number. `None`: the fiber
+    /// The name or number of the system call that blocks the worker's thread. `None` if the fiber
     /// computes.
     pub blocked_in: Option<String>,
     /// Where it was when the limit had passed. Empty when its thread did not react to the signal,
@@ -76,7 +77,7 @@ pub(super) struct Reporter {
     symboliser: Option<(Symboliser, Instant)>,
     last_warning: Option<Instant>,
     last_line: Option<Instant>,
-    /// Hogs since the last warning, which came too fast for one of their own.
+    /// The number of hogs since the last warning that came too soon to get a warning of their own.
     suppressed: u64,
 }
 
@@ -85,8 +86,9 @@ impl Reporter {
         Reporter { symboliser: None, last_warning: None, last_line: None, suppressed: 0 }
     }
 
-    /// Whether anything listens that shows backtraces. To copy a stack interrupts the worker, and
-    /// naming its functions reads the program's debug information.
+    /// Whether a callback or a subscriber would show a backtrace. A backtrace is costly: copying
+    /// the stack interrupts the worker, and naming its functions reads the program's debug
+    /// information.
     pub(super) fn wants_stacks(&self, has_callback: bool) -> bool {
         has_callback
             || (tracing::enabled!(tracing::Level::DEBUG) && is_due(self.last_warning, WARNING_INTERVAL))
@@ -102,7 +104,7 @@ impl Reporter {
 
     pub(super) fn publish(&mut self, on_hog: Option<&OnHog>, report: &HogReport) {
         if let Some(OnHog(callback)) = on_hog {
-            // The panic hook has reported a callback that panics; the monitor goes on.
+            // If the callback panics, the panic hook reports that, and the monitor goes on.
             let _ = catch_unwind(AssertUnwindSafe(|| callback(report)));
         } else if !crate::trace::has_subscriber() {
             self.print(report);

@@ -14,7 +14,7 @@ use crate::engine::scheduler::shared::{Shared, SharedRef};
 /// A fiber that goes on is reported again when it has held its worker this many times as long.
 const AGAIN: u32 = 10;
 
-/// See the module's documentation.
+/// The monitor's view of one worker, which it updates at each look.
 pub(super) struct WorkerSample {
     shared: Weak<Shared>,
     port: &'static Port,
@@ -22,8 +22,8 @@ pub(super) struct WorkerSample {
     limit: Duration,
     /// The worker's count of resumes at the last look.
     switches: u64,
-    /// What the kernel said of the worker's thread at the first look that found the same count as
-    /// the one before.
+    /// The kernel's figures for the worker's thread, from the first look at which the count of
+    /// resumes had not changed.
     suspected: Option<Reading>,
     /// The fiber is reported when it has held the worker for this long.
     next_report: Duration,
@@ -31,7 +31,7 @@ pub(super) struct WorkerSample {
 }
 
 impl WorkerSample {
-    /// One for each worker of a runtime.
+    /// Returns a sample for each worker of a runtime.
     pub(super) fn of(shared: &SharedRef, on_hog: &Option<OnHog>) -> impl Iterator<Item = WorkerSample> {
         let limit = shared.config().hog_limit;
         shared.ports().iter().enumerate().map(move |(index, &port)| WorkerSample {
@@ -68,7 +68,7 @@ impl WorkerSample {
             return Seen::Nothing;
         }
         let Some(reading) = Reading::of(self.port.thread()) else { return Seen::Nothing };
-        // The reading takes a while: it must be of one fiber.
+        // The reading takes some time, and is valid only if the same fiber has run throughout.
         if self.has_switched() {
             return Seen::Activity;
         }
@@ -107,8 +107,8 @@ impl WorkerSample {
         } else {
             match thread_state::sleep_of(self.port.thread()) {
                 Sleep::SystemCall(name) => Some(name),
-                // The system is short of memory or slow to read the program: that is not the
-                // fiber's doing.
+                // The system is short of memory or slow to page the program in, which is not the
+                // fiber's fault.
                 Sleep::Memory | Sleep::Over => return,
             }
         };
@@ -158,7 +158,7 @@ impl WorkerSample {
 pub(super) enum Seen {
     /// It has resumed fibers since the last look.
     Activity,
-    /// It has not.
+    /// It has resumed no fiber since the last look.
     Nothing,
     /// The runtime is gone.
     End,

@@ -19,18 +19,18 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    /// `None` if this process has no such thread.
+    /// Reads the figures of a thread. Returns `None` if this process has no such thread.
     pub(super) fn of(thread: i32) -> Option<Reading> {
         let begun = Instant::now();
-        // First the state: a thread that sleeps is in no run queue, and all its waits there are
-        // counted.
+        // The state is read first. A sleeping thread is in no run queue, so all its waits in run
+        // queues are already counted.
         let is_asleep = is_asleep(thread)?;
         let queued = queued(thread).unwrap_or_default();
         let used = used(thread)?;
         Some(Reading { begun, ended: Instant::now(), used, queued, is_asleep })
     }
 
-    /// The time between the two readings, at least.
+    /// Returns a lower bound of the time between the two readings.
     pub(super) fn elapsed_since(&self, first: &Reading) -> Duration {
         self.begun.saturating_duration_since(first.ended)
     }
@@ -41,8 +41,8 @@ impl Reading {
         if self.is_asleep {
             self.elapsed_since(first).saturating_sub(self.queued.saturating_sub(first.queued))
         } else {
-            // The present wait for a processor, if there is one, is not counted yet: only the time
-            // on it is certain.
+            // A wait for a processor that is still in progress is not counted yet, so only the CPU
+            // time is certain.
             self.used_since(first)
         }
     }
@@ -56,14 +56,16 @@ impl Reading {
 /// Whether the thread sleeps, interruptibly or not. A thread that was stopped by a signal or a
 /// debugger does not.
 fn is_asleep(thread: i32) -> Option<bool> {
-    // The number, the name in parentheses, which may contain any character, and the state.
+    // The file begins with the thread ID, the name in parentheses, and the state. The name may
+    // contain any character.
     let text = std::fs::read(format!("/proc/self/task/{thread}/stat")).ok()?;
     let name_end = text.iter().rposition(|&byte| byte == b')')?;
     Some(matches!(text.get(name_end + 2), Some(b'S' | b'D')))
 }
 
 fn used(thread: i32) -> Option<Duration> {
-    // How the kernel numbers the clock of a thread: its complement, and "per thread, as scheduled".
+    // The ID of a thread's CPU clock consists of the complement of the thread ID and of these bits,
+    // which select the scheduler's clock for one thread.
     const PER_THREAD_SCHEDULED: i32 = 0b110;
     let clock = !thread << 3 | PER_THREAD_SCHEDULED;
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
@@ -73,7 +75,8 @@ fn used(thread: i32) -> Option<Duration> {
 }
 
 fn queued(thread: i32) -> Option<Duration> {
-    // Nanoseconds on a processor, nanoseconds in the run queue, and a number of turns.
+    // The file has the nanoseconds on a processor, the nanoseconds in the run queue, and the number
+    // of time slices.
     let text = std::fs::read_to_string(format!("/proc/self/task/{thread}/schedstat")).ok()?;
     text.split_ascii_whitespace().nth(1)?.parse().ok().map(Duration::from_nanos)
 }
@@ -81,20 +84,22 @@ fn queued(thread: i32) -> Option<Duration> {
 /// Why a thread sleeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Sleep {
-    /// In a system call: its name, or its number.
+    /// The thread is in the system call with this name or number.
     SystemCall(String),
-    /// For a page of memory that the kernel reads or writes.
+    /// The thread waits for a page of memory that the kernel reads or writes.
     Memory,
-    /// It does not sleep any more.
+    /// The thread has woken up meanwhile.
     Over,
 }
 
 /// Asks the kernel why `thread` sleeps.
 pub(super) fn sleep_of(thread: i32) -> Sleep {
-    // The number of the system call and its arguments; -1 outside of system calls; "running".
+    // The file has the number of the system call and its arguments, or -1 outside of system calls,
+    // or the word "running".
     match std::fs::read_to_string(format!("/proc/self/task/{thread}/syscall")) {
         Ok(text) => parse_sleep(&text),
-        // Not readable after a change of the process's user, and missing in some kernels.
+        // The file is not readable after the process has changed its user, and some kernels lack
+        // it.
         Err(_) => Sleep::SystemCall("unknown".to_owned()),
     }
 }
@@ -144,7 +149,7 @@ mod tests {
     fn a_thread_without_a_processor_occupies_nothing() {
         let base = Instant::now();
         let first = reading(base, 0, 100, 7, false);
-        // Ready for 50 ms; the kernel counts that when it is over.
+        // The thread has been ready for 50 ms, which the kernel counts only when that wait ends.
         assert_eq!(reading(base, 50, 100, 7, false).occupied_since(&first), Duration::ZERO);
         // The wait is over, and the thread has just gone to sleep.
         assert_eq!(reading(base, 50, 100, 57, true).occupied_since(&first), Duration::ZERO);

@@ -76,7 +76,7 @@ fn lookups_leave_threads_to_other_calls() {
         while running.load(Ordering::SeqCst) < 2 {
             yield_now();
         }
-        // Passes the lookups that wait.
+        // This call overtakes the lookups that wait.
         assert_eq!(offload(|| 1), 1);
         assert_eq!(running.load(Ordering::SeqCst), 2);
         release.store(true, Ordering::SeqCst);
@@ -137,7 +137,7 @@ fn a_lookup_whose_asker_has_left_is_not_made() {
         asking.join().unwrap();
         release.store(true, Ordering::SeqCst);
         holder.join().unwrap();
-        // The only thread comes to it after the lookup.
+        // The pool's only thread runs this call after the lookup.
         offload(|| ());
         assert!(!is_made.load(Ordering::SeqCst));
     });

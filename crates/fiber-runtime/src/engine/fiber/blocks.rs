@@ -1,9 +1,9 @@
-//! Memory for the blocks of fibers: a worker uses those of its ended fibers again.
+//! Allocates the blocks that hold the header and the closure of fibers. A worker reuses the blocks
+//! of its ended fibers.
 //!
-//! Blocks begin on a cache line, which general allocators are slow at, and a spawn should cost no
-//! more than what it writes. A block may be freed on another thread than it was allocated on: it
-//! goes to that thread's worker, or back to the allocator, which is given the same layout either
-//! way.
+//! Blocks are aligned to a cache line, and general allocators are slow at such alignment. A block
+//! may be freed on another thread than it was allocated on. It then goes to that thread's worker,
+//! or back to the allocator, which gets the same layout either way.
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::cell::Cell;
@@ -14,9 +14,10 @@ use crate::engine::scheduler::worker::Worker;
 
 /// Blocks are allocated in multiples of a cache line, which is also their alignment.
 const LINE: usize = align_of::<Header>();
-/// Blocks of more lines than this, closures of a kilobyte or so, are left to the allocator.
+/// Blocks of more cache lines than this are not cached. Such a block has a closure of about a
+/// kilobyte.
 const MAX_LINES: usize = 24;
-/// Free blocks of one size a worker keeps.
+/// The most free blocks of one size that a worker keeps.
 const MAX_FREE: u32 = 1024;
 
 /// The free blocks of one worker, a list for each number of lines.
@@ -52,7 +53,7 @@ impl BlockCache {
         Some(block.cast())
     }
 
-    /// False: the list is full.
+    /// Keeps a block for reuse. Returns false if its list is full.
     ///
     /// # Safety
     /// `block` is memory of `lines` lines, allocated with [`layout_of`], that is not used any more.
@@ -62,7 +63,8 @@ impl BlockCache {
         if list.count.get() >= MAX_FREE {
             return false;
         }
-        // SAFETY: the caller's promise; a line is larger than a pointer and aligned for it.
+        // SAFETY: the caller meets this function's conditions; a line is larger than a pointer and
+        // aligned for it.
         unsafe { block.cast::<FreeBlock>().write(FreeBlock { next: list.first.get() }) };
         list.first.set(block.as_ptr().cast());
         list.count.set(list.count.get() + 1);
@@ -110,12 +112,13 @@ fn allocate_new(layout: Layout) -> NonNull<u8> {
 /// Takes back what [`allocate`] gave for `layout`.
 ///
 /// # Safety
-/// That, and it is not used any more.
+/// `block` comes from [`allocate`] with this `layout`, and is not used any more.
 #[inline]
 pub(super) unsafe fn free(block: NonNull<u8>, layout: Layout) {
     let lines = lines_of(layout);
     if let Some(lines) = lines {
-        // SAFETY: the caller's promise, and `allocate` rounded the layout in the same way.
+        // SAFETY: the caller meets this function's conditions, and `allocate` rounded the layout in
+        // the same way.
         let kept = Worker::with_current(|worker| unsafe { worker.blocks().give(block, lines) });
         if kept == Some(true) {
             return;

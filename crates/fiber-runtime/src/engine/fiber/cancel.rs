@@ -28,7 +28,8 @@ use crate::engine::scheduler::worker::Worker;
 /// The error of the first native I/O call of a cancelled fiber, inside an [`io::Error`] of kind
 /// `Other`. [`CancelToken::check`](crate::CancelToken::check) returns it, too.
 ///
-/// After this error the fiber can end in order. If it ignores the error, the next call unwinds it.
+/// After this error the fiber can clean up and return. If it ignores the error, the next call
+/// unwinds it.
 ///
 /// ```
 /// # use fiber_runtime::{Cancelled, net::TcpListener, spawn, yield_now};
@@ -80,10 +81,10 @@ pub fn shielded<T>(body: impl FnOnce() -> T) -> T {
     body()
 }
 
-/// While it lives, the calling fiber does not notice its cancellation, nor the deadlines set
-/// before.
+/// While a `Shield` exists, the calling fiber notices neither its cancellation nor the deadlines
+/// that were set before.
 pub(crate) struct Shield {
-    /// Whether this is the outermost one.
+    /// Whether this is the outermost shield.
     first: bool,
     _limits: deadline::Saved,
     not_send: PhantomData<*mut ()>,
@@ -104,23 +105,23 @@ impl Drop for Shield {
     }
 }
 
-/// The reasons why a fiber may not simply wait, in one byte: without any, the check is one
-/// comparison.
+/// One byte with the reasons why a wait or a switch of a fiber needs extra work. If there is none,
+/// the check is one comparison.
 pub(crate) struct Flags(AtomicU8);
 
 const CANCELLED: u8 = 1;
 /// A deadline scope is open.
 const LIMITED: u8 = 2;
-/// It does not notice that it is cancelled.
+/// The fiber does not notice that it is cancelled.
 const SHIELDED: u8 = 4;
-/// It has been in spans, which its extras keep.
+/// The fiber has entered spans, which its extras keep.
 const SPANNED: u8 = 8;
-/// It has thread-locals of its own, which its extras exchange.
+/// The fiber has thread-locals of its own, which its extras swap at each switch.
 #[cfg(feature = "hook")]
 const PRIVATE: u8 = 32;
-/// It does not yield: [`super::hold`].
+/// The fiber does not yield. See [`super::hold`].
 const HELD: u8 = 128;
-/// It is of low priority, and yields in another way.
+/// The fiber has low priority, and so yields in another way.
 const LOW: u8 = 16;
 
 impl Flags {
@@ -128,15 +129,15 @@ impl Flags {
         Flags(AtomicU8::new(0))
     }
 
-    /// Whether there is anything to look at.
+    /// Whether any flag is set.
     #[inline(always)]
     pub(crate) fn is_needed(&self) -> bool {
-        // Relaxed: a hint until a signal or a queue orders it; a fiber that misses it now sees it
-        // when it is woken.
+        // Relaxed: the flags are a hint until a signal or a queue orders them. A fiber that misses
+        // a flag now sees it when it is woken.
         self.0.load(Ordering::Relaxed) != 0
     }
 
-    /// Any thread.
+    /// Marks the fiber as cancelled. Any thread may call this.
     pub(crate) fn set_cancelled(&self) {
         // Relaxed: the signal that follows orders it.
         self.0.fetch_or(CANCELLED, Ordering::Relaxed);
@@ -146,7 +147,8 @@ impl Flags {
         self.0.load(Ordering::Relaxed) & CANCELLED != 0
     }
 
-    /// The fiber itself. An atomic operation, for `set_cancelled` may come at the same time.
+    /// Records whether a deadline scope is open. Only the fiber itself calls this. The operation is
+    /// atomic, because `set_cancelled` may run at the same time.
     pub(super) fn set_limited(&self, limited: bool) {
         if limited {
             self.0.fetch_or(LIMITED, Ordering::Relaxed);
@@ -155,15 +157,16 @@ impl Flags {
         }
     }
 
-    /// The fiber itself enters a span; from now on its extras are asked at every switch.
+    /// Records that the fiber has entered a span, so that every switch consults its extras. Only
+    /// the fiber itself calls this.
     pub(crate) fn set_spanned(&self) {
         if self.0.load(Ordering::Relaxed) & SPANNED == 0 {
             self.0.fetch_or(SPANNED, Ordering::Relaxed);
         }
     }
 
-    /// The fiber itself has thread-locals of its own; from now on its extras are asked at every
-    /// switch.
+    /// Records that the fiber has thread-locals of its own, so that every switch consults its
+    /// extras. Only the fiber itself calls this.
     #[cfg(feature = "hook")]
     pub(crate) fn set_private(&self) {
         self.0.fetch_or(PRIVATE, Ordering::Relaxed);
@@ -174,24 +177,26 @@ impl Flags {
         self.0.load(Ordering::Relaxed) & PRIVATE != 0
     }
 
-    /// The fiber itself. False: it was raised before.
+    /// Shields the fiber, and returns false if it was shielded already. Only the fiber itself calls
+    /// this.
     fn raise_shield(&self) -> bool {
         self.0.fetch_or(SHIELDED, Ordering::Relaxed) & SHIELDED == 0
     }
 
-    /// The fiber itself.
+    /// Ends the shielding. Only the fiber itself calls this.
     fn lower_shield(&self) {
         self.0.fetch_and(!SHIELDED, Ordering::Relaxed);
     }
 
-    /// The fiber's closure has returned. Destructors that still run are not cut short.
+    /// Shields a fiber whose closure has returned, so that its remaining destructors run to their
+    /// end.
     pub(crate) fn shield_for_good(&self) {
-        // Two plain operations, for every fiber ends once: a cancellation in between is lost, and
-        // nothing with it.
+        // A load and a store are cheaper than one atomic update. They can lose a concurrent
+        // cancellation, which is harmless because the fiber is ending.
         self.0.store(self.0.load(Ordering::Relaxed) | SHIELDED, Ordering::Relaxed);
     }
 
-    /// While the fiber is being made.
+    /// Marks a fiber as one of low priority, while it is being created.
     pub(super) fn set_low(&self) {
         self.0.fetch_or(LOW, Ordering::Relaxed);
     }
@@ -209,12 +214,13 @@ impl Flags {
         self.0.load(Ordering::Relaxed) & (CANCELLED | SHIELDED | HELD) == CANCELLED
     }
 
-    /// The fiber itself. False: it holds already.
+    /// Keeps the fiber from yielding, and returns false if it was held already. Only the fiber
+    /// itself calls this.
     pub(super) fn hold(&self) -> bool {
         self.0.fetch_or(HELD, Ordering::Relaxed) & HELD == 0
     }
 
-    /// The fiber itself.
+    /// Lets the fiber yield again. Only the fiber itself calls this.
     pub(super) fn let_go(&self) {
         self.0.fetch_and(!HELD, Ordering::Relaxed);
     }
@@ -241,9 +247,9 @@ impl Header {
 /// The payload that unwinds a cancelled fiber.
 struct Unwinding;
 
-/// Unwinds the current fiber, which is cancelled, or the scope whose deadline has passed. For waits
-/// that cannot fail, after they have cleaned up. `resume_unwind` does not call the panic hook:
-/// neither is a failure.
+/// Unwinds the current fiber if it is cancelled, or else the scope whose deadline has passed. Waits
+/// that cannot return an error call this after they have cleaned up. Neither case is a failure, so
+/// `resume_unwind` is used, which does not call the panic hook.
 #[cold]
 pub(crate) fn unwind() -> ! {
     resume_unwind(payload())
@@ -280,8 +286,8 @@ pub(super) fn classify(payload: Box<dyn Any + Send>) -> JoinError {
 }
 
 /// Whether an I/O call that begins now has to fail at once: the fiber is cancelled, or the deadline
-/// of its scope has passed. It fails although its descriptor may be ready, so that a stream that
-/// never runs dry ends as well.
+/// of its scope has passed. The call fails even if its descriptor is ready, so that a loop over a
+/// stream that always has data ends, too.
 #[inline]
 pub(crate) fn stop_of_call() -> Option<Stop> {
     match Worker::with_current_fiber(|worker, fiber| {
@@ -302,8 +308,8 @@ fn stop_of_fiber(worker: &Worker, fiber: &Header) -> Option<Stop> {
         .then_some(Stop::TimedOut)
 }
 
-/// The end of a native call, as an error. Unwinds when the reason is one that the fiber, or the
-/// code in a deadline's scope, was notified of before.
+/// Converts the reason why a native call stops into an error. Unwinds instead if the fiber, or the
+/// code in a deadline's scope, has already got an error for that reason.
 impl From<Stop> for io::Error {
     fn from(stop: Stop) -> io::Error {
         match stop {
@@ -315,7 +321,8 @@ impl From<Stop> for io::Error {
     }
 }
 
-/// A call ended with `ECANCELED`: its fiber was cancelled, or its descriptor closed under it.
+/// Returns the error for a call that has ended with `ECANCELED`, because its fiber was cancelled or
+/// its descriptor was closed during the call.
 #[cold]
 fn report_cancel() -> io::Error {
     let is_reported = Worker::with_current_fiber(|_, fiber| {

@@ -56,14 +56,14 @@ pub(crate) struct VTable {
     offset: usize,
 }
 
-/// Header and content in one allocation. The type only says where they lie.
+/// The header and the content in one allocation. This type only defines their layout.
 #[repr(C)]
 struct Block<F, T> {
     header: Header,
     content: UnsafeCell<Content<F, T>>,
 }
 
-/// `Header::holds` says which of them it is.
+/// The closure, the value or the error. `Header::holds` says which one is stored.
 #[repr(C)]
 union Content<F, T> {
     closure: ManuallyDrop<F>,
@@ -85,7 +85,7 @@ impl<F: FnOnce() -> T, T> Block<F, T> {
 /// `content` holds an `F` and has room for a `T`. It holds the `T` afterwards, and nothing if this
 /// unwinds.
 unsafe fn call<F: FnOnce() -> T, T>(content: NonNull<()>) {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         let closure = content.cast::<F>().read();
         content.cast::<T>().write(closure());
@@ -95,7 +95,7 @@ unsafe fn call<F: FnOnce() -> T, T>(content: NonNull<()>) {
 /// # Safety
 /// `content` holds an `X`, which is not used afterwards.
 unsafe fn drop_in_place<X>(content: NonNull<()>) {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { content.cast::<X>().drop_in_place() };
 }
 
@@ -115,9 +115,9 @@ pub(super) fn allocate(
     group: Option<Arc<GroupCore>>,
 ) -> NonNull<Header> {
     let header: NonNull<Header> = blocks::allocate(vtable.layout).cast();
-    // Written in place: a header is a few hundred bytes, and built elsewhere it would be copied
-    // here. SAFETY: the memory has the layout of a block, which begins with its header, and belongs
-    // to this function alone.
+    // The header is written in place, which saves copying its few hundred bytes.
+    // SAFETY: the memory has the layout of a block, which begins with its header, and belongs to
+    // this function alone.
     unsafe { header.write(Header::new(vtable, id, name, class, group)) };
     header
 }
@@ -129,7 +129,7 @@ pub(super) fn allocate(
 /// alone and is empty.
 #[inline]
 pub(super) unsafe fn fill<F>(header: NonNull<Header>, closure: F) {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         content_of(header).cast::<F>().write(closure);
         header.as_ref().holds.set(Holds::Closure);
@@ -140,7 +140,8 @@ pub(super) unsafe fn fill<F>(header: NonNull<Header>, closure: F) {
 /// The block is alive.
 #[inline(always)]
 unsafe fn content_of(header: NonNull<Header>) -> NonNull<()> {
-    // SAFETY: the caller's promise; the content lies behind the header in the same allocation.
+    // SAFETY: the caller meets this function's conditions; the content lies behind the header in
+    // the same allocation.
     unsafe { header.byte_add(header.as_ref().vtable.offset).cast() }
 }
 
@@ -149,7 +150,7 @@ unsafe fn content_of(header: NonNull<Header>) -> NonNull<()> {
 /// # Safety
 /// The content belongs to the caller alone and holds nothing.
 unsafe fn fail(header: NonNull<Header>, error: JoinError) {
-    // SAFETY: the caller's promise; the content has room for an error.
+    // SAFETY: the caller meets this function's conditions; the content has room for an error.
     unsafe {
         content_of(header).cast::<JoinError>().write(error);
         header.as_ref().holds.set(Holds::Error);
@@ -161,7 +162,8 @@ unsafe fn fail(header: NonNull<Header>, error: JoinError) {
 /// # Safety
 /// The content belongs to the caller alone.
 unsafe fn empty(header: NonNull<Header>) -> Result<(), Box<dyn Any + Send>> {
-    // SAFETY: the caller's promise; what is held has the type that the function is for.
+    // SAFETY: the caller meets this function's conditions; what is held has the type that the
+    // function is for.
     unsafe {
         let content = content_of(header);
         let VTable { drop_closure, drop_value, .. } = header.as_ref().vtable;
@@ -181,7 +183,8 @@ unsafe fn empty(header: NonNull<Header>) -> Result<(), Box<dyn Any + Send>> {
 /// The block is alive, holds its closure, and is the calling fiber's.
 #[inline]
 pub(crate) unsafe fn run(header: NonNull<Header>) {
-    // SAFETY: the caller's promise; until completion only the fiber touches the content.
+    // SAFETY: the caller meets this function's conditions; until completion only the fiber touches
+    // the content.
     unsafe {
         let this = header.as_ref();
         assert!(this.holds.get() == Holds::Closure, "a fiber runs its closure once");
@@ -204,7 +207,7 @@ pub(crate) unsafe fn run(header: NonNull<Header>) {
 /// # Safety
 /// The block is alive, holds its closure, and belongs to the caller alone.
 pub(crate) unsafe fn abandon(header: NonNull<Header>, payload: Option<Box<dyn Any + Send>>) {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         let dropped = empty(header);
         let error = match (payload, dropped) {
@@ -220,7 +223,7 @@ pub(crate) unsafe fn abandon(header: NonNull<Header>, payload: Option<Box<dyn An
 /// # Safety
 /// The block is alive, and the content belongs to the caller alone.
 pub(crate) unsafe fn cancel_leaked(header: NonNull<Header>) {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         if header.as_ref().holds.get() == Holds::Nothing {
             fail(header, JoinError::Cancelled);
@@ -231,11 +234,11 @@ pub(crate) unsafe fn cancel_leaked(header: NonNull<Header>) {
 /// Takes the result; `None` if it was taken before.
 ///
 /// # Safety
-/// The fiber is complete, the join word gave the caller its result alone, and `T` is the type of
-/// its value.
+/// The fiber is complete, the join word has given the caller sole ownership of the result, and `T`
+/// is the type of its value.
 #[inline]
 pub(super) unsafe fn take<T>(header: NonNull<Header>) -> Option<Result<T, JoinError>> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         let content = content_of(header);
         match header.as_ref().holds.replace(Holds::Nothing) {
@@ -249,10 +252,10 @@ pub(super) unsafe fn take<T>(header: NonNull<Header>) -> Option<Result<T, JoinEr
 /// Drops the result if it is still there.
 ///
 /// # Safety
-/// The fiber is complete, and the join word gave the caller its result alone.
+/// The fiber is complete, and the join word has given the caller sole ownership of the result.
 pub(crate) unsafe fn discard(header: NonNull<Header>) {
     // A destructor that panics must not unwind into the scheduler or a destructor of the handle.
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     if let Err(payload) = unsafe { empty(header) } {
         let _ = catch_unwind(AssertUnwindSafe(|| drop(payload)));
     }
@@ -261,19 +264,19 @@ pub(crate) unsafe fn discard(header: NonNull<Header>) {
 /// Whether the result is a panic.
 ///
 /// # Safety
-/// As for [`discard`].
+/// The conditions of [`discard`] apply.
 pub(crate) unsafe fn panicked(header: NonNull<Header>) -> bool {
-    // SAFETY: the caller's promise; an error is there if the header says so.
+    // SAFETY: the caller meets this function's conditions; an error is there if the header says so.
     unsafe {
         header.as_ref().holds.get() == Holds::Error
             && content_of(header).cast::<JoinError>().as_ref().is_panic()
     }
 }
 
-/// Gives the memory back.
+/// Frees the memory of a block.
 ///
 /// # Safety
-/// That was the last reference.
+/// The caller has just released the last reference to the block.
 pub(super) unsafe fn free(header: NonNull<Header>) {
     // SAFETY: allocated with this layout in `allocate`, and not used any more. The content is empty
     // unless the runtime was torn down before the fiber started, so that no value is dropped on a

@@ -71,14 +71,15 @@ impl From<Elapsed> for io::Error {
 /// ```
 ///
 /// # Errors
-/// `Elapsed`, if `body` was unwound. If `body` gets an error instead, its own result is returned.
+/// Returns `Elapsed` if `body` was unwound. If `body` gets an error instead, its own result is
+/// returned.
 pub fn with_deadline<T>(deadline: Instant, body: impl FnOnce() -> T) -> Result<T, Elapsed> {
     static NEXT_SCOPE: AtomicU64 = AtomicU64::new(1);
 
     let scope = NEXT_SCOPE.fetch_add(1, Ordering::Relaxed);
     let saved = Saved::narrow(Clock::new().nanos(deadline), scope);
-    // Unwind safety is the caller's: what was unwound is over, and its remains are as after any
-    // panic.
+    // The caller is responsible for unwind safety. The unwound code leaves its data as any panic
+    // would.
     let result = catch_unwind(AssertUnwindSafe(body));
     drop(saved);
     result.or_else(|payload| match payload.downcast::<Unwinding>() {
@@ -88,10 +89,11 @@ pub fn with_deadline<T>(deadline: Instant, body: impl FnOnce() -> T) -> Result<T
     })
 }
 
-/// As [`with_deadline`], from now. A timeout that no clock can express is none.
+/// Works as [`with_deadline`], with a deadline `timeout` from now. A timeout that is too long for
+/// the clock never expires.
 ///
 /// # Errors
-/// As [`with_deadline`].
+/// Fails as [`with_deadline`] does.
 pub fn with_timeout<T>(timeout: Duration, body: impl FnOnce() -> T) -> Result<T, Elapsed> {
     match clock::now().checked_add(timeout) {
         Some(deadline) => with_deadline(deadline, body),
@@ -116,11 +118,11 @@ pub(super) fn is_unwinding(payload: &(dyn Any + Send)) -> bool {
 
 /// The limit of a fiber or a plain thread.
 pub(super) struct Limits {
-    /// Nanoseconds of the workers' clock; `u64::MAX` is never.
+    /// The deadline, in nanoseconds of the workers' clock. `u64::MAX` means no deadline.
     until: Cell<u64>,
     /// The scope that set the deadline.
     scope: Cell<u64>,
-    /// An I/O call in that scope has failed because of it.
+    /// Whether an I/O call in that scope has already failed because of the deadline.
     is_reported: Cell<bool>,
 }
 
@@ -150,7 +152,7 @@ fn with_limits<R>(body: impl Fn(&Limits) -> R) -> R {
         .unwrap_or_else(|| OF_THREAD.with(|limits| body(limits)))
 }
 
-/// As [`with_limits`], where making them would be in vain.
+/// Works as [`with_limits`], but allocates no extras for a fiber that has no limit.
 fn with_limits_in_use<R>(body: impl Fn(&Limits) -> Option<R>) -> Option<R> {
     match Worker::with_current_fiber(|_, fiber| fiber.extras.get().and_then(|extras| body(&extras.limits))) {
         Some(result) => result,
@@ -163,7 +165,7 @@ pub(super) struct Saved {
     until: u64,
     scope: u64,
     is_reported: bool,
-    /// It is of the calling fiber, which does not change threads.
+    /// A saved limit belongs to the calling fiber, so it must stay on this thread.
     not_send: PhantomData<*mut ()>,
 }
 
@@ -172,7 +174,7 @@ impl Saved {
         Saved::replace(|before| if until < before.until { (until, scope, false) } else { before.parts() })
     }
 
-    /// No limit for a while.
+    /// Removes the limit until the returned value is dropped.
     pub(super) fn lift() -> Self {
         Saved::replace(|_| (u64::MAX, 0, false))
     }
@@ -195,7 +197,8 @@ impl Saved {
 
 impl Drop for Saved {
     fn drop(&mut self) {
-        // An error within a scope that shares this one's deadline was reported for this one, too.
+        // If an inner scope shares this deadline and has reported an error for it, the error counts
+        // for this scope, too.
         let is_reported = with_limits(|limits| limits.scope.get() == self.scope && limits.is_reported.get());
         store((self.until, self.scope, self.is_reported || is_reported));
     }
@@ -210,7 +213,7 @@ fn store((until, scope, is_reported): (u64, u64, bool)) {
     Worker::with_current_fiber(|_, fiber| fiber.flags.set_limited(until != u64::MAX));
 }
 
-/// The earlier of a call's own deadline and the limit, and whether it is the limit's.
+/// Returns the earlier of a call's own deadline and the limit, and whether that is the limit.
 pub(crate) fn bound(deadline: Option<Instant>) -> (Option<Instant>, bool) {
     let limit = with_limits_in_use(Limits::get).filter(|_| !std::thread::panicking());
     match limit.map(|until| Clock::new().instant(until)) {
@@ -219,8 +222,8 @@ pub(crate) fn bound(deadline: Option<Instant>) -> (Option<Instant>, bool) {
     }
 }
 
-/// Whether the caller's limit has passed. Not while it unwinds from a panic, for its destructors
-/// are not cut short, nor while it is held.
+/// Whether the caller's limit has passed. It is false while the caller is held, and while it
+/// unwinds from a panic, so that destructors run to their end.
 pub(super) fn is_over() -> bool {
     with_limits_in_use(Limits::get).is_some_and(|until| until <= Clock::new().nanos(clock::now()))
         && !super::hold::is_held()
@@ -237,7 +240,7 @@ pub(super) fn elapsed() -> Option<Box<dyn Any + Send>> {
     Some(Box::new(Unwinding { scope: scope()? }))
 }
 
-/// The limit has passed: an error the first time, unwinding from then on.
+/// Handles a limit that has passed. The first call returns an error, and later calls unwind.
 #[cold]
 pub(super) fn report_timeout() -> io::Error {
     if with_limits(|limits| limits.is_reported.replace(true)) {

@@ -19,7 +19,7 @@ use super::thread_locals::Private;
 use super::tracker::Trackers;
 use crate::engine::scheduler::balance::Arrival;
 
-/// See the module's documentation.
+/// The optional state of one fiber.
 #[derive(Default)]
 pub(crate) struct Extras {
     /// An I/O call has failed with `Cancelled`.
@@ -34,14 +34,15 @@ pub(crate) struct Extras {
     pub(super) locals: Locals,
     pub(crate) spans: Spans,
     pub(super) priority: Cell<Priority>,
-    /// The fiber's start has been put off once, for being of low priority.
+    /// Whether the fiber's start has been put off once because of its low priority.
     pub(super) deferred: Cell<bool>,
     #[cfg(feature = "hook")]
     pub(crate) thread_locals: Private,
     trackers: Cell<Trackers>,
-    /// Set until the fiber starts, if the load chose its worker.
+    /// Counts the fiber at its worker until it starts. It is set only if the worker was chosen by
+    /// its load.
     arrival: Cell<Option<Arrival>>,
-    /// Made by the first libc call that may wait in a simulation.
+    /// The waits of a simulated fiber inside libc calls. The first call that may wait creates them.
     pub(super) foreign: OnceCell<Box<Waits>>,
     /// Set while a simulation resumes the fiber only for this call.
     pub(crate) visitor: Cell<Option<NonNull<Visitor<'static>>>>,
@@ -64,7 +65,8 @@ impl Extras {
         }
     }
 
-    /// The fiber is back on the processor. As [`Extras::leave`].
+    /// The fiber is back on the processor. Runs on the fiber's stack, and must not suspend or
+    /// unwind.
     #[inline(always)]
     pub(super) fn enter(&self) {
         #[cfg(feature = "hook")]
@@ -76,17 +78,17 @@ impl Extras {
         }
     }
 
-    /// The fiber is being made: `trackers` will be notified of its end.
+    /// Sets the `trackers` that are notified of the fiber's end, while the fiber is being created.
     pub(super) fn set_trackers(&self, trackers: Trackers) {
         self.trackers.set(trackers);
     }
 
-    /// The fiber is on its way to a worker that the load chose.
+    /// Records that the fiber is on its way to a worker that was chosen by its load.
     pub(super) fn set_arrival(&self, arrival: Option<Arrival>) {
         self.arrival.set(arrival);
     }
 
-    /// The fiber has a worker: the load counts it there from now on.
+    /// Records that the fiber has reached its worker, whose load includes the fiber from now on.
     pub(crate) fn arrive(&self) {
         drop(self.arrival.take());
     }
@@ -100,11 +102,11 @@ impl Extras {
         self.thread_locals.end();
     }
 
-    /// The fiber is over, and its result has found its way. Runs on the fiber's stack, if it had
-    /// one.
+    /// Cleans up after the fiber's result has been stored or dropped. Runs on the fiber's stack, if
+    /// it had one.
     #[cold]
     pub(crate) fn end(&self, id: u64) {
-        // A result that was dropped may have used some again when it was dropped.
+        // The destructor of a dropped result may have created thread-locals again.
         #[cfg(feature = "hook")]
         self.thread_locals.end();
         self.arrive();

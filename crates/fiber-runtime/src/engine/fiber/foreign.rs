@@ -11,15 +11,15 @@ use super::{park, unwinding};
 use crate::engine::scheduler::simulated::SimState;
 use crate::engine::scheduler::worker::Worker;
 
-/// The calls in which a fiber may wait after its crash. At the next call it is leaked, so that a
-/// destructor cannot poll for ever.
+/// The most libc calls in which a fiber may wait after its host has crashed. At the next call the
+/// fiber is leaked, so that a destructor cannot poll for ever.
 const LATE_WAITS: u16 = 1000;
 
 /// The waits of one fiber.
 #[derive(Default)]
 pub(super) struct Waits {
     current: Cell<Option<Wait>>,
-    /// How many have begun after the crash.
+    /// The number of waits that have begun after the crash.
     late: Cell<u16>,
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn wait<T>(label: &'static str, kind: Kind, queue: Option<Queue>, bod
     result
 }
 
-/// Notes a wait. Returns false if it is a part of another one.
+/// Records the beginning of a wait. Returns false if the wait is nested in another one.
 #[cold]
 fn begin(sim: &SimState, fiber: &Header, label: &'static str, kind: Kind, queue: Option<Queue>) -> bool {
     let waits = waits_of(fiber);

@@ -1,4 +1,4 @@
-//! The group that a fiber belongs to, and its children after it: a machine of a simulation.
+//! A group of fibers, such as a machine of a simulation. A fiber's children join its group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ pub(crate) struct GroupCore {
     cancelled: AtomicBool,
     /// Whether a simulation has leaked one of its fibers. Only one thread uses it.
     has_leaked: AtomicBool,
-    /// By number, so that a crash reaches them in the same order in every run.
+    /// The fibers are ordered by number, so that a crash reaches them in the same order in every
+    /// run.
     members: Spin<BTreeMap<u64, Fiber>>,
 }
 
@@ -43,7 +44,7 @@ impl GroupCore {
         }
     }
 
-    /// A fiber joins, before it is queued. In a cancelled group it will end without starting.
+    /// Adds a fiber before it is queued. In a cancelled group, the fiber ends without starting.
     pub(crate) fn enter(&self, fiber: &Fiber) {
         if let Some(parent) = &self.parent {
             parent.enter(fiber);
@@ -57,12 +58,12 @@ impl GroupCore {
         }
     }
 
-    /// A fiber has ended.
+    /// Removes a fiber that has ended.
     pub(crate) fn leave(&self, id: u64) {
         if let Some(parent) = &self.parent {
             parent.leave(id);
         }
-        // Dropped outside the lock: it may be the last reference.
+        // The fiber is dropped outside the lock, because this may be its last reference.
         let _fiber = self.members.lock(|members| members.remove(&id));
     }
 

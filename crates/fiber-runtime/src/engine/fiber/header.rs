@@ -30,7 +30,7 @@ use crate::engine::timer::TimerNode;
 pub(crate) enum Suspend {
     /// It stays ready and goes to the end of the queue.
     Yield,
-    /// It waits for one of the signals in `Owner::mask`, or for its timer.
+    /// It waits for one of the signals in its mask, or for its timer.
     Park,
 }
 
@@ -49,17 +49,17 @@ pub(crate) enum Phase {
     Running,
     /// Off its stack, in no queue, until a signal or its timer.
     Parked,
-    /// Over; its stack is gone.
+    /// The fiber has ended, and its stack is gone.
     Done,
 }
 
 /// A fiber without its closure and its result.
 ///
-/// The first cache line has what every switch touches, and nothing else does: with ten thousand
-/// fibers taking turns, the lines of each are what a switch costs.
+/// The first cache line holds exactly the fields that every switch touches. With ten thousand
+/// fibers taking turns, the cost of a switch is mostly that of the cache lines that it loads.
 #[repr(C, align(64))]
 pub(crate) struct Header {
-    // Touched on every resume.
+    // The next fields are touched at every resume.
     pub(crate) coroutine: UnsafeCell<Option<ManuallyDrop<FiberCoroutine>>>,
     pub(crate) phase: Cell<Phase>,
     pub(crate) tokens: Cell<Signals>,
@@ -76,11 +76,11 @@ pub(crate) struct Header {
     /// Where on its stack it was suspended: a hint for prefetching.
     pub(crate) resume_at: Cell<*const u8>,
 
-    // Touched when it waits or is waited for.
+    // The next fields are touched when the fiber waits or is waited for.
     /// The name of what the fiber waits for, shown in dumps.
     pub(crate) label: Cell<&'static str>,
-    /// When it began to wait, on the worker's clock; a little early, for it is the worker's last
-    /// look at the clock.
+    /// When the fiber began to wait, on the worker's clock. The time is a little early, because it
+    /// is the worker's last reading of the clock.
     pub(crate) since: Cell<u64>,
     pub(crate) join: JoinWord,
     pub(crate) home: AtomicPtr<Port>,
@@ -91,7 +91,7 @@ pub(crate) struct Header {
     /// The content of the memory behind the header.
     pub(super) holds: Cell<Holds>,
 
-    // Touched at its start and end, and by timers, hooks and inboxes.
+    // The next fields are touched at the fiber's start and end, and by timers, hooks and inboxes.
     pub(super) vtable: &'static VTable,
     pub(crate) id: u64,
     pub(crate) timer: TimerNode,
@@ -104,7 +104,7 @@ pub(crate) struct Header {
     pub(crate) group: Option<Arc<GroupCore>>,
 }
 
-// Under AddressSanitizer a coroutine remembers more, and speed is of no matter.
+// Under AddressSanitizer a coroutine is larger, and speed does not matter.
 const _: () = assert!(
     std::mem::offset_of!(Header, label) == 64 || size_of::<FiberCoroutine>() > 32,
     "what a switch touches fits the first cache line of a fiber"
@@ -115,7 +115,8 @@ const _: () = assert!(
 // and nothing of the owner's.
 
 impl Header {
-    /// The operands that differ from fiber to fiber; everything else starts at rest.
+    /// Creates a header from the values that differ among fibers. All other fields get their
+    /// initial state.
     #[inline]
     pub(super) fn new(
         vtable: &'static VTable,
@@ -176,9 +177,9 @@ impl Header {
     pub(crate) unsafe fn release(header: NonNull<Header>) {
         // SAFETY: the caller's reference keeps the block alive up to here.
         let this = unsafe { header.as_ref() };
-        // The last reference, if this is it, cannot be cloned meanwhile: no need to write the
-        // count. Acquire, here and in the fence, pairs with the Release of earlier calls: every use
-        // of the block precedes its end.
+        // If this is the last reference, nobody can clone it meanwhile, so the count need not be
+        // written. Acquire, here and in the fence, pairs with the Release of earlier calls, so
+        // every use of the block precedes its end.
         if this.refs.load(Ordering::Acquire) == 1 || this.refs.fetch_sub(1, Ordering::Release) == 1 {
             std::sync::atomic::fence(Ordering::Acquire);
             // SAFETY: that was the last reference.
@@ -186,12 +187,12 @@ impl Header {
         }
     }
 
-    /// Number and name.
+    /// Returns the fiber's number and name.
     pub(crate) fn identify(&self) -> (u64, Option<String>) {
         (self.id, self.name.as_deref().map(str::to_owned))
     }
 
-    /// Name if it has one, else its number: for messages.
+    /// Returns the fiber's name for messages, or its number if it has no name.
     pub(crate) fn describe(&self) -> String {
         match &self.name {
             Some(name) => format!("'{name}' (#{})", self.id),
@@ -235,7 +236,7 @@ impl Unstarted {
 /// # Safety
 /// `header` must be alive: the caller has or borrows a reference.
 pub(crate) unsafe fn handle(header: NonNull<Header>) -> Fiber {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { header.as_ref() }.retain();
     Fiber::from_counted(header)
 }

@@ -45,9 +45,9 @@ pub(super) fn is_held() -> bool {
     Worker::with_current_fiber(|_, fiber| fiber.flags.is_held()) == Some(true)
 }
 
-/// While it lives, the calling fiber keeps its worker.
+/// While a `Hold` exists, the calling fiber keeps its worker.
 struct Hold {
-    /// Whether this is the outermost one.
+    /// Whether this is the outermost hold.
     first: bool,
     not_send: PhantomData<*mut ()>,
 }

@@ -111,10 +111,11 @@ impl<T> JoinHandle<T> {
     /// in a plain thread.
     ///
     /// # Errors
-    /// [`JoinError::Panicked`] with the payload, [`JoinError::Cancelled`].
+    /// Returns [`JoinError::Panicked`] with the payload if the fiber has panicked, and
+    /// [`JoinError::Cancelled`] if it was cancelled.
     ///
     /// # Panics
-    /// When a fiber joins itself, which would never end.
+    /// Panics when a fiber joins itself, which would never end.
     #[track_caller]
     #[inline(always)]
     pub fn join(self) -> Result<T, JoinError> {
@@ -123,28 +124,28 @@ impl<T> JoinHandle<T> {
         self.into_result()
     }
 
-    /// As [`join`](JoinHandle::join), at most for `timeout`. A timeout that no clock can express is
-    /// none.
+    /// Works as [`join`](JoinHandle::join), but waits at most for `timeout`. A timeout that is too
+    /// long for the clock never expires.
     ///
     /// # Errors
-    /// The handle, when time is up.
+    /// Returns the handle if the timeout expires.
     ///
     /// # Panics
-    /// As [`join`](JoinHandle::join).
+    /// Panics as [`join`](JoinHandle::join) does.
     #[track_caller]
     pub fn join_timeout(self, timeout: Duration) -> Result<Result<T, JoinError>, Self> {
         let deadline = crate::engine::clock::now().checked_add(timeout);
         if self.wait(deadline) { Ok(self.into_result()) } else { Err(self) }
     }
 
-    /// As [`join`](JoinHandle::join), at most until `deadline` of [`time::now`](crate::time::now)'s
-    /// clock.
+    /// Works as [`join`](JoinHandle::join), at most until `deadline` of
+    /// [`time::now`](crate::time::now)'s clock.
     ///
     /// # Errors
-    /// The handle, when time is up.
+    /// Returns the handle if the deadline passes.
     ///
     /// # Panics
-    /// As [`join`](JoinHandle::join).
+    /// Panics as [`join`](JoinHandle::join) does.
     #[track_caller]
     pub fn join_until(self, deadline: Instant) -> Result<Result<T, JoinError>, Self> {
         if self.wait(Some(deadline)) { Ok(self.into_result()) } else { Err(self) }
@@ -160,8 +161,8 @@ impl<T> JoinHandle<T> {
         &self.fiber
     }
 
-    /// Cancels the fiber; see [`Fiber::cancel`]. The handle can still be joined, and says what came
-    /// of it.
+    /// Cancels the fiber, as [`Fiber::cancel`] does. The handle can still be joined, which shows
+    /// how the fiber has ended.
     #[doc(alias = "abort")]
     pub fn cancel(&self) {
         self.fiber.cancel();
@@ -197,8 +198,9 @@ impl<T> JoinHandle<T> {
         result.expect("a complete fiber has a result, and its handle takes it once")
     }
 
-    /// Waits for the end whatever happens: for callers that lent the fiber their stack. If the
-    /// caller is to end meanwhile, the fiber is cancelled, and true is returned.
+    /// Waits for the fiber's end in any case, for a caller whose stack the fiber borrows from. If
+    /// the caller is cancelled or its deadline passes meanwhile, this cancels the fiber and returns
+    /// true.
     pub(crate) fn wait_lent(&self) -> bool {
         let join = &self.fiber.header().join;
         if join.is_complete() || !join.add_waiter(Waiter::current()) {
@@ -214,9 +216,10 @@ impl<T> JoinHandle<T> {
         shield.is_some()
     }
 
-    /// True when the fiber is complete, false when the deadline passed first.
+    /// Waits for the fiber. Returns true when it is complete, or false if the deadline passes
+    /// first.
     ///
-    /// Inlined, as what leads to a switch is: see `park::switch`.
+    /// This is inlined, like all code that leads to a switch. `park::switch` explains why.
     #[track_caller]
     #[inline(always)]
     fn wait(&self, deadline: Option<Instant>) -> bool {
@@ -256,7 +259,7 @@ impl Drop for Withdraw<'_> {
 impl<T> Drop for JoinHandle<T> {
     fn drop(&mut self) {
         let header = self.fiber.header();
-        // A fiber that is complete is past looking at the word.
+        // A complete fiber no longer reads the join word, so the word need not be updated.
         if header.join.is_complete() || header.join.abandon() {
             // SAFETY: the fiber is complete and the handle had the right to its result.
             unsafe { content::discard(self.fiber.pointer()) };

@@ -38,7 +38,8 @@ use crate::engine::scheduler::worker::Worker;
 /// # });
 /// ```
 ///
-/// A reference to the value does not leave [`with`](crate::FiberLocal::with), and so not the fiber:
+/// A reference to the value cannot leave [`with`](crate::FiberLocal::with), so it cannot leave the
+/// fiber either:
 ///
 /// ```compile_fail
 /// fiber_runtime::fiber_local! { static NAME: String = String::new(); }
@@ -87,22 +88,23 @@ impl<T: 'static> FiberLocal<T> {
     /// Calls `body` with the fiber's value, or the thread's outside fibers. `body` may suspend.
     ///
     /// # Panics
-    /// In destructors that run when the fiber has dropped its values: those of such values, and of
-    /// a result that no handle joins.
+    /// Panics if the fiber has already dropped its values. That happens in the destructors of
+    /// fiber-local values, and in that of a result that no handle joins.
     #[track_caller]
     pub fn with<R>(&'static self, body: impl FnOnce(&T) -> R) -> R {
         self.try_with(body).expect("a fiber-local value is used before its fiber ends")
     }
 
-    /// As [`with`](FiberLocal::with).
+    /// Works as [`with`](FiberLocal::with).
     ///
     /// # Errors
-    /// Instead of the panic.
+    /// Returns the error in the cases in which `with` panics.
     pub fn try_with<R>(&'static self, body: impl FnOnce(&T) -> R) -> Result<R, AccessError> {
         match Worker::with_current_fiber(|_, fiber| self.of_fiber(fiber)) {
-            // SAFETY: a value is dropped when its fiber's closure has returned or later, one after
-            // the other, each taken out of the list before, so not while code on the fiber's stack
-            // uses it; other threads do not see it, and the fiber does not change its own.
+            // SAFETY: the values are dropped only after the fiber's closure has returned, one at a
+            // time, and each is first taken out of the list. So no value is dropped while code on
+            // the fiber's stack uses it. Other threads do not see the value, and the fiber does not
+            // change its thread.
             Some(value) => Ok(body(unsafe { value?.as_ref() })),
             None => self.of_thread.try_with(body).map_err(|_| AccessError),
         }
@@ -121,7 +123,8 @@ impl<T: 'static> FiberLocal<T> {
         if locals.closed.get() {
             return Err(AccessError);
         }
-        // It may use other values, and even this one: then that one stays.
+        // The initialiser may use other fiber-locals, and even this one. In that case, the value
+        // that the inner use has created is kept.
         let fresh = (self.init)();
         if let Some(value) = locals.find(key) {
             return Ok(value.cast());
@@ -203,13 +206,13 @@ impl<T: 'static> fmt::Debug for FiberLocal<T> {
 #[derive(Default)]
 pub(super) struct Locals {
     slots: RefCell<Vec<Slot>>,
-    /// The fiber drops its values: no new ones.
+    /// Set when the fiber begins to drop its values. No value is created after that.
     closed: Cell<bool>,
 }
 
 struct Slot {
     key: usize,
-    /// From a `Box<T>` of the static's type.
+    /// The pointer comes from a `Box<T>`, where `T` is the type of the static's value.
     value: NonNull<()>,
     discard: unsafe fn(NonNull<()>),
 }
@@ -217,7 +220,7 @@ struct Slot {
 /// # Safety
 /// `value` is from a `Box<T>` and not used again.
 unsafe fn discard<T>(value: NonNull<()>) {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     drop(unsafe { Box::from_raw(value.cast::<T>().as_ptr()) });
 }
 
@@ -227,11 +230,12 @@ impl Locals {
         self.slots.borrow().iter().find(|slot| slot.key == key).map(|slot| slot.value)
     }
 
-    /// The fiber's closure has returned: drops the values, on the fiber's own stack. A destructor's
-    /// panic has been printed, and ends there.
+    /// Drops the values on the fiber's own stack, after its closure has returned. A panic of a
+    /// destructor is printed and goes no further.
     pub(super) fn close(&self) {
         self.closed.set(true);
-        // Taken out first: its destructor finds the others and not itself.
+        // The value is first taken out of the list, so its destructor finds the other values but
+        // not itself.
         while let Some(slot) = { self.slots.borrow_mut().pop() } {
             // SAFETY: the slot's value, out of the list and hence unused.
             let _ = catch_unwind(AssertUnwindSafe(|| unsafe { (slot.discard)(slot.value) }));
@@ -241,7 +245,7 @@ impl Locals {
 
 impl Drop for Locals {
     fn drop(&mut self) {
-        // They are of the fiber's thread, and this may be another.
+        // The values belong to the fiber's thread, and this destructor may run on another thread.
         debug_assert!(self.slots.get_mut().is_empty(), "a fiber drops its values at its end");
     }
 }

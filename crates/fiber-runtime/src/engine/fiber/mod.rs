@@ -1,14 +1,13 @@
 //! A fiber: its memory, how it waits, how it ends.
 //!
-//! - [`header`]: the block of memory; [`blocks`]: where it comes from; [`content`]: the closure and
-//!   its result in it.
-//! - [`spawn`]: makes one; [`wake`]: the word by which other threads wake it; [`park`]: suspends
-//!   it.
-//! - [`join`]: its result; [`tracker`]: scopes, sets and tokens that follow it; [`group`]: its
-//!   simulated machine.
-//! - [`cancel`], [`deadline`]: end its waits; [`unwinding`]: lets it wait in a destructor;
-//!   [`sleep`]: what they do to sleeps of other libraries; [`foreign`]: simulated libc waits.
-//! - [`hold`]: keeps other fibers from its worker; [`plain_calls`]: switches its hooks off.
+//! - [`header`] has the state of a fiber, [`content`] its closure and result, and [`blocks`] their
+//!   memory.
+//! - [`spawn`] creates a fiber, [`park`] suspends it, and [`wake`] lets other threads wake it.
+//! - [`join`] returns its result. [`tracker`] follows it for scopes, sets and tokens, and [`group`]
+//!   for its simulated machine.
+//! - [`cancel`] and [`deadline`] end its waits, and [`unwinding`] lets it wait in a destructor.
+//!   [`sleep`] ends the sleeps of other libraries, and [`foreign`] has the simulated waits of libc.
+//! - [`hold`] keeps other fibers from its worker, and [`plain_calls`] switches its hooks off.
 //! - [`extras`]: state that few fibers have: [`priority`], [`local`], [`spans`] and
 //!   [`thread_locals`].
 
@@ -66,8 +65,8 @@ pub struct Fiber {
     header: NonNull<Header>,
 }
 
-// SAFETY: a `Fiber` uses the header's atomics and fixed fields; the owner's fields only on the
-// owner's thread, which `signal` checks.
+// SAFETY: a `Fiber` uses the header's atomics and fixed fields from any thread. It uses the other
+// fields only on the thread of the fiber's worker, which `signal` checks.
 unsafe impl Send for Fiber {}
 // SAFETY: as above.
 unsafe impl Sync for Fiber {}
@@ -117,7 +116,7 @@ impl Fiber {
     /// Asks the fiber to end.
     ///
     /// - The current or next native I/O call (one that returns `io::Result`) fails once with
-    ///   [`Cancelled`], so that the fiber can end in order.
+    ///   [`Cancelled`], so that the fiber can clean up and return.
     /// - Any other wait, and the second I/O call, unwinds the fiber and runs its destructors. Then
     ///   `join` returns [`JoinError::Cancelled`].
     /// - A hooked libc call fails with `ECANCELED`. Nothing unwinds through it.
@@ -143,13 +142,14 @@ impl Fiber {
         }
     }
 
-    /// As [`Fiber::wake`], if the calling worker is the fiber's; else false, and nothing happens.
+    /// Works as [`Fiber::wake`] if the calling worker is the fiber's. Otherwise does nothing and
+    /// returns false.
     ///
     /// # Safety
     /// The header is alive.
     #[inline(always)]
     pub(crate) unsafe fn wake_if_local(header: NonNull<Header>) -> bool {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { Self::signal_if_local(header, Signals::EVENT) }
     }
 
@@ -157,11 +157,13 @@ impl Fiber {
     /// The header is alive.
     #[inline(always)]
     unsafe fn signal_if_local(header: NonNull<Header>, signals: Signals) -> bool {
-        // Relaxed: `home` is written once, by its worker on its thread. If that is us we read our
-        // own write; if we read anything else we go the long way, which orders it. SAFETY: the
-        // caller's promise.
+        // Relaxed: the fiber's worker writes `home` once. If this thread is that worker, it reads
+        // its own write. Any other value leads to the path through the inbox, which has its own
+        // ordering.
+        // SAFETY: the caller meets this function's conditions.
         let home = unsafe { header.as_ref() }.home.load(Ordering::Relaxed);
-        // A pointer comes out of the closure, which is small enough to be inlined wherever this is.
+        // The closure only returns a pointer, so that it is small enough to be inlined into every
+        // caller.
         let local =
             Worker::with_current(|worker| std::ptr::eq(worker.port(), home).then_some(NonNull::from(worker)));
         if let Some(Some(worker)) = local {
@@ -241,7 +243,7 @@ impl fmt::Display for Fiber {
 /// Why a timed [`park_until`] returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wake {
-    /// A token was there or came.
+    /// The fiber had a token, or got one during the wait.
     Unparked,
     /// The deadline passed.
     TimedOut,
@@ -259,7 +261,7 @@ pub fn try_current() -> Option<Fiber> {
 /// The calling fiber.
 ///
 /// # Panics
-/// Outside a fiber.
+/// Panics outside a fiber.
 #[inline]
 #[track_caller]
 pub fn current() -> Fiber {
@@ -281,8 +283,8 @@ pub fn ready_fibers() -> usize {
     Worker::with_current(Worker::ready_fibers).unwrap_or(0)
 }
 
-// `yield_now`, `park` and what they call are inlined to the caller on purpose: see `park::switch`.
-// A switch costs 9 ns then, and 20 ns more when one frame stands between.
+// `yield_now`, `park` and what they call are inlined into the caller on purpose, as `park::switch`
+// explains. A switch then costs 9 ns, and 20 ns more with one frame in between.
 
 /// Yields: every other ready fiber of this worker runs before this one continues. So do up to 64
 /// new fibers that only this worker can start. In a plain thread, `std::thread::yield_now`.

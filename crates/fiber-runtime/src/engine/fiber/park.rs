@@ -86,7 +86,7 @@ pub(crate) fn wait(
     wait_nanos(worker, fiber, mask, label, deadline)
 }
 
-/// As [`wait`], with the deadline on the worker's clock.
+/// Works as [`wait`], with the deadline on the worker's clock.
 #[inline(always)]
 pub(crate) fn wait_nanos(
     worker: &Worker,
@@ -101,8 +101,8 @@ pub(crate) fn wait_nanos(
     wait_unlimited::<false, true>(worker, fiber, mask, label, deadline)
 }
 
-/// As [`wait`], for a wait that neither cancellation nor the deadline of a scope ends. Either is
-/// noticed by the next wait.
+/// Works as [`wait`], for a wait that neither cancellation nor the deadline of a scope ends. Either
+/// is noticed by the next wait.
 #[cfg(feature = "hook")]
 #[inline(always)]
 pub(crate) fn wait_uncancelled(
@@ -119,9 +119,9 @@ pub(crate) fn wait_uncancelled(
     wait_unlimited::<false, false>(worker, fiber, mask, label, deadline)
 }
 
-/// As [`wait_nanos`], for a fiber that is cancelled, in the scope of a deadline, held, or in a
-/// span. A passed limit ends the wait as a cancellation does, and [`super::cancel::unwind`] knows
-/// the difference.
+/// Works as [`wait_nanos`], for a fiber that is cancelled, in the scope of a deadline, held, or in
+/// a span. A deadline that has passed ends the wait as a cancellation does, and
+/// [`super::cancel::unwind`] tells the two apart.
 #[cold]
 fn wait_within_limit(
     worker: &Worker,
@@ -188,8 +188,8 @@ fn wait_unlimited<const ATTENTIVE: bool, const CANCELLABLE: bool>(
     if CANCELLABLE && fiber.must_end() { Woken::Cancelled } else { Woken::Signal }
 }
 
-/// Rule R3: std counts panics per thread, so other fibers run with the count set aside, or not at
-/// all.
+/// Parks a fiber that unwinds. std counts panics per thread, so other fibers run only if that count
+/// can be set aside (rule R3 of the soundness rules).
 #[cold]
 #[inline(never)]
 fn park_while_unwinding(worker: &Worker, fiber: &Header, is_held: bool) {
@@ -261,7 +261,7 @@ fn yield_in(
     enter_extras(fiber);
 }
 
-/// As [`yield_now`], in a destructor: neither cancellation nor a deadline cuts it short.
+/// Works as [`yield_now`], in a destructor: neither cancellation nor a deadline cuts it short.
 #[cold]
 fn yield_while_unwinding(worker: &Worker, fiber: &Header) {
     if !fiber.flags.is_held()
@@ -271,8 +271,8 @@ fn yield_while_unwinding(worker: &Worker, fiber: &Header) {
     }
 }
 
-/// As [`yield_now`], for a fiber that is cancelled, in the scope of a deadline, held, in a span, or
-/// of low priority.
+/// Works as [`yield_now`], for a fiber that is cancelled, in the scope of a deadline, held, in a
+/// span, or of low priority.
 #[cold]
 fn yield_attentively(worker: &Worker, fiber: &Header) {
     if may_yield(worker, fiber) {
@@ -361,7 +361,7 @@ pub(crate) fn operation_budget(willing: impl FnOnce() -> bool) {
     }
 }
 
-/// As [`yield_now`], for a fiber that must not end yet although it is cancelled.
+/// Works as [`yield_now`], for a fiber that must not end yet although it is cancelled.
 pub(crate) fn yield_uncancelled() {
     #[cfg(feature = "hook")]
     super::thread_locals::keep_copied_handle();

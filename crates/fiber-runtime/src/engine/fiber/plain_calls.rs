@@ -1,12 +1,13 @@
-//! Stretches of code whose libc calls are plain system calls, although the runtime hooks them.
+//! Turns the hooks off for a piece of code, so that its libc calls are plain system calls.
 
 use std::cell::Cell;
 
 use crate::engine::scheduler::worker::Worker;
 
-/// Runs `body` with plain system calls: blocking calls in it block the worker. For code that must
-/// not be interrupted by other fibers of the worker. It concerns the calling fiber only; on a plain
-/// thread, whose calls are plain anyway, it keeps `accept` from taking turns with fibers.
+/// Runs `body` with plain system calls, so blocking calls in it block the worker. Use it for code
+/// that other fibers of the worker must not interrupt. It affects only the calling fiber. The calls
+/// of a plain thread are plain anyway, and there it only keeps `accept` from taking turns with
+/// fibers.
 ///
 /// To turn the hooks off permanently, use [`FiberBuilder::hooks`](crate::FiberBuilder::hooks) for
 /// one fiber, and [`Builder::hooks`](crate::Builder::hooks) for the threads and fibers of one

@@ -1,4 +1,4 @@
-//! The sleep of code that knows nothing of fibers, and so cannot learn that it is to end.
+//! Sleeps for code that knows nothing of fibers, and so cannot be told that it is cancelled.
 //!
 //! A cancellation or the deadline of a scope ends one such sleep early, so that the fiber reaches
 //! a call that can fail. Later sleeps take their time: otherwise a loop that polls between sleeps
@@ -17,7 +17,8 @@ use crate::engine::scheduler::worker::Worker;
 /// caller's sleep, and the next part may end early, too.
 ///
 /// # Errors
-/// The sleep has ended early: `ECANCELED` once for a fiber, `TimedOut` once for a scope.
+/// Fails if the sleep has ended early. A cancelled fiber gets `ECANCELED` once, and the scope of a
+/// deadline gets `TimedOut` once.
 pub(crate) fn sleep_until(until: Instant, is_continued: bool) -> Result<(), Stop> {
     foreign::wait("sleep (libc)", Kind::Timer, None, || sleep(until, is_continued))
 }
@@ -36,7 +37,7 @@ fn sleep(until: Instant, is_continued: bool) -> Result<(), Stop> {
     if is_first != Some(false) {
         Err(stop)
     } else if scope.is_some() {
-        // A cancellation may still end it.
+        // The sleep goes on without the deadline, but a cancellation may still end it.
         let _limits = Saved::lift();
         sleep(until, is_continued)
     } else {

@@ -1,4 +1,4 @@
-//! The `tracing` spans that a fiber has entered: exited while it is off its worker. See
+//! The `tracing` spans that a fiber has entered. They are exited while the fiber is suspended. See
 //! [`crate::trace`].
 
 use std::cell::{Cell, RefCell};
@@ -65,7 +65,7 @@ impl Spans {
         self.notify(|open| open.iter().rev().for_each(|open| open.subscriber.exit(&open.span)));
     }
 
-    /// Enters it again, outermost first: the fiber is back.
+    /// Enters the open spans again, outermost first, when the fiber is resumed.
     #[cold]
     pub(crate) fn enter(&self) {
         self.notify(|open| open.iter().for_each(|open| open.subscriber.enter(&open.span)));
@@ -83,8 +83,7 @@ impl Spans {
             return;
         }
         self.switching.set(true);
-        // A subscriber that panics has been heard of through the panic hook; a switch must not
-        // unwind.
+        // A switch must not unwind. If a subscriber panics, the panic hook has reported that.
         let _ = catch_unwind(AssertUnwindSafe(|| disabled(|| call(&self.open.borrow()))));
         self.switching.set(false);
     }
@@ -107,13 +106,14 @@ pub(crate) fn with_spans(change: impl Fn(&Spans)) {
     }
 }
 
-/// The calling thread begins to drive a worker: its own spans rest until the guard drops.
+/// Exits the spans of a thread that begins to drive a worker. They are entered again when the guard
+/// is dropped.
 pub(crate) fn leave_thread() -> ThreadSpans {
     let _ = THREAD.try_with(Spans::leave);
     ThreadSpans(())
 }
 
-/// See [`leave_thread`].
+/// The guard that [`leave_thread`] returns.
 pub(crate) struct ThreadSpans(());
 
 impl Drop for ThreadSpans {

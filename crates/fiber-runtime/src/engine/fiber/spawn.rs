@@ -24,7 +24,7 @@ pub(crate) enum Placement {
     Anywhere,
     /// On the calling worker.
     Here,
-    /// On this worker.
+    /// On the worker with this number.
     On(usize),
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct SpawnOptions {
 
 /// The caller of a spawn.
 pub(crate) enum Spawner<'a> {
-    /// A worker's thread: a fiber of it, or the simulator.
+    /// The caller is on a worker's thread. It is a fiber of that worker, or the simulator.
     Worker(&'a Worker),
     /// A thread that is not a worker of this runtime.
     Outside(&'a Shared),
@@ -58,7 +58,8 @@ pub(crate) enum Spawner<'a> {
 /// # Safety
 /// With a placement other than `Here` on a worker, `body` and `T` may be used on another thread:
 /// `body` must be `Send` and `T` `Send`. What `body` borrows must outlive the fiber: both are
-/// `'static`, or the caller joins the fiber before the borrow ends and cannot return without.
+/// `'static`, or the caller joins the fiber before the borrow ends and cannot return without
+/// joining it.
 #[inline]
 pub(crate) unsafe fn spawn_unchecked<F, T>(
     spawner: &Spawner<'_>,
@@ -82,8 +83,8 @@ where
 
 /// Allocates a new fiber, without its closure.
 ///
-/// Optimised builds compile this and [`place`] into each spawn, where most settings are known: that
-/// saves a tenth of the instructions. Others compile them once.
+/// Optimised builds inline this function and [`place`] into each spawn, where most settings are
+/// constants. That saves a tenth of the instructions. Other builds compile them once.
 #[cfg_attr(not(debug_assertions), inline(always))]
 fn allocate(vtable: &'static VTable, spawner: &Spawner<'_>, options: &mut SpawnOptions) -> NonNull<Header> {
     let mut group = options.group.take();

@@ -17,7 +17,8 @@ pub(crate) use exchange::{
 #[cfg(feature = "sim-std")]
 pub(crate) use exchange::{begin_thread, can_begin_thread};
 
-/// Which thread-locals of the libraries in this program each fiber has for itself.
+/// Lists the thread-locals of this program's libraries that each fiber has for itself, and those
+/// that fibers share.
 #[derive(Clone, Debug, Default)]
 pub struct PrivateThreadLocals {
     /// Each fiber has its own of these.
@@ -56,8 +57,8 @@ pub enum ThreadLocalsError {
 /// fibers of a worker at once.
 ///
 /// # Errors
-/// There are none, and each such call keeps the worker to itself or panics with tokio's "Cannot
-/// start a runtime from within a runtime".
+/// Fails if fibers have no such thread-locals. Each such call then keeps the worker to itself, or
+/// panics with tokio's "Cannot start a runtime from within a runtime".
 pub fn private_thread_locals() -> Result<PrivateThreadLocals, ThreadLocalsError> {
     #[cfg(feature = "hook")]
     return found();

@@ -1,22 +1,24 @@
-//! `Tracker`: follows the fibers of a scope that must not end before it, a set that hands out its
-//! result, a token that cancels it.
+//! `Tracker` follows fibers for a scope that must outlive them, a set that returns their results,
+//! or a token that cancels them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Fiber;
 
-/// Keeps fibers. Notified of each before it can run and after it has ended.
+/// Keeps track of fibers. It is notified of each fiber before the fiber can run, and after it has
+/// ended.
 pub(crate) trait Tracker: Send + Sync {
-    /// A new fiber, not yet in any queue.
+    /// Reports a new fiber, which is not in any queue yet.
     fn entered(&self, fiber: &Fiber);
 
-    /// The fiber is over: its closure, its locals, and its result unless a handle has it, are gone.
-    /// Called on the fiber's own stack, or where a fiber that never started is dropped. Must not
-    /// unwind.
+    /// Reports that a fiber has ended. Its closure and its locals are dropped, and so is its result
+    /// unless a handle has it. This is called on the fiber's own stack, or where a fiber that never
+    /// started is dropped. It must not unwind.
     fn ended(&self, id: u64);
 
-    /// Whether its fibers borrow. For such a tracker a leaked fiber never ends.
+    /// Whether the tracked fibers borrow from the tracker's owner. For such a tracker, a leaked
+    /// fiber never ends.
     fn lends(&self) -> bool {
         false
     }
@@ -25,9 +27,9 @@ pub(crate) trait Tracker: Send + Sync {
 /// The trackers of one fiber.
 #[derive(Default)]
 pub(crate) struct Trackers {
-    /// A token.
+    /// The token that cancels the fiber.
     pub(crate) token: Option<Arc<dyn Tracker>>,
-    /// A scope or a set.
+    /// The scope or the set that owns the fiber.
     pub(crate) owner: Option<Arc<dyn Tracker>>,
 }
 
@@ -41,7 +43,8 @@ impl Trackers {
     }
 
     pub(crate) fn leave(self, id: u64) {
-        // The scope last: from then on, what the fiber borrowed may be gone.
+        // The scope is notified last, because after that, the data that the fiber has borrowed may
+        // be gone.
         self.each(|tracker| tracker.ended(id));
     }
 
@@ -63,21 +66,23 @@ impl Members {
         Members { fibers: BTreeMap::new(), cancelled: false }
     }
 
-    /// True: the members were cancelled before, and this one is to be cancelled, too, once the lock
-    /// around this is released.
+    /// Adds a fiber. Returns true if the members were cancelled before. The caller must then cancel
+    /// this fiber, too, after it has released the lock around the members.
     #[must_use]
     pub(crate) fn enter(&mut self, fiber: Fiber) -> bool {
         self.fibers.insert(fiber.id(), fiber);
         self.cancelled
     }
 
-    /// The caller drops the returned fiber after it has released the lock around this.
+    /// Removes a fiber. The caller drops the returned fiber after it has released the lock around
+    /// the members.
     #[must_use]
     pub(crate) fn leave(&mut self, id: u64) -> Option<Fiber> {
         self.fibers.remove(&id)
     }
 
-    /// Returns the fibers to cancel, once the lock around this is released.
+    /// Returns the fibers that the caller must cancel after it has released the lock around the
+    /// members.
     #[must_use]
     pub(crate) fn cancel(&mut self) -> Vec<Fiber> {
         self.cancelled = true;

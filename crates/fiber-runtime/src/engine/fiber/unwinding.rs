@@ -16,11 +16,11 @@
 //! ```
 //!
 //! # Where the count is
-//! In a thread-local of std's: a `Cell<(usize, bool)>` whose `bool` says that the panic hook runs.
-//! It has no public name. When a thread first drives a worker, [`locate`] unwinds in three nested
-//! destructors and looks for the one word that is equal to the depth at each step. So it is found
-//! in stripped programs, too. The search writes to no other word, because other threads may borrow
-//! those.
+//! std keeps the count in a thread-local, a `Cell<(usize, bool)>` whose `bool` says that the panic
+//! hook runs. It has no public name. When a thread first drives a worker, [`locate`] unwinds in
+//! three nested destructors and looks for the one word that is equal to the depth at each step. So
+//! it is found in stripped programs, too. The search writes to no other word, because other threads
+//! may borrow those.
 //!
 //! # When a fiber keeps its worker
 //! While the panic hook runs, and where the count was not found, a wait blocks the thread (rule R3
@@ -105,8 +105,8 @@ impl Drop for SetAside {
 
 /// Finds the count for the calling thread, once.
 pub(crate) fn locate() {
-    // miri does not know the thread's block. A program that aborts instead of unwinding needs none
-    // of this.
+    // miri does not model the thread's block of thread-locals. A program that aborts instead of
+    // unwinding does not need the count.
     if PLACE.get() != Place::Unknown || cfg!(any(miri, not(panic = "unwind"))) || std::thread::panicking() {
         return;
     }
@@ -129,7 +129,8 @@ fn words_that_count_panics() -> Vec<usize> {
         if panics < DEPTH {
             while_unwinding(|| follow(words, panics + 1));
         }
-        // An allocator may count what each panic allocates. It counts this, too.
+        // An allocator may keep a count that rises with each panic's allocation. This extra
+        // allocation changes such a count, so the search does not mistake it for std's.
         let _allocated = std::hint::black_box(Box::new(0_u8));
         keep_equal(words);
     }

@@ -112,7 +112,7 @@ impl Network {
         self.socket(id)?.error.take().map_or(Ok(0), Err)
     }
 
-    /// As [`Network::peek`], and takes the bytes.
+    /// Works as [`Network::peek`], and takes the bytes.
     pub(crate) fn read(
         &mut self,
         id: SocketId,
@@ -238,7 +238,8 @@ impl Network {
                 return self.close_with_reset(id);
             }
             State::Connected(_) | State::Listening { .. } => {
-                // It fails if the connection has ended, and then there is nothing to send.
+                // The shutdown fails if the connection has ended, and then there is nothing to
+                // send.
                 let _ = self.shutdown(id, Shutdown::Both);
                 self.leave_orphan(id);
             }

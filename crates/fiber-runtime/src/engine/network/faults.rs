@@ -61,7 +61,7 @@ impl Network {
         for packet in self.take_packets(|packet| packet.link().0 == host) {
             match packet {
                 Packet::SynReply { client, server } => self.send_syn(client, server, 0),
-                // The peer retransmits what the lost reset has answered.
+                // The reset is lost, so the peer retransmits the segment that caused it.
                 Packet::Segment { from, to, segment: Segment::Reset } => self.send_probe(to, from),
                 Packet::Syn { .. } | Packet::Segment { .. } => {}
             }

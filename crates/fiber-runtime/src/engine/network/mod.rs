@@ -53,16 +53,17 @@ const DEFAULT_BUFFER_BYTES: usize = 256 * 1024;
 /// One direction between two hosts: from, to.
 pub(crate) type Link = (HostId, HostId);
 
-/// See the module's documentation.
+/// The sockets of all simulated hosts, and the packets in flight between them.
 ///
 /// # Invariants
 /// `events` is sorted by time. The packets for one socket arrive in the order in which they were
 /// sent. A packet is in `held` only while its link does not carry, or its sender is stalled.
 pub(crate) struct Network {
     now: u64,
-    /// A sequence of its own, so that traffic does not change what user code draws.
+    /// The network has its own random sequence, so that traffic does not change the numbers that
+    /// user code draws.
     random: Random,
-    /// By [`HostId`].
+    /// The interface of each host, indexed by [`HostId`].
     interfaces: Vec<Interface>,
     sockets: Slab<Socket>,
     next_serial: u64,

@@ -25,7 +25,8 @@ pub(super) enum Packet {
         client: SocketId,
         server: HostId,
     },
-    /// Accepts or refuses. The handshake has no third packet: both ends exist when this arrives.
+    /// Accepts or refuses a connection. The handshake has no third packet, so both ends exist when
+    /// this one arrives.
     SynReply {
         client: SocketId,
         server: HostId,
@@ -61,7 +62,7 @@ impl Network {
     pub(crate) fn advance_to(&mut self, now: u64) {
         self.now = now;
         while let Some((_, event)) = self.events.pop_front_if(|(due, _)| *due <= now) {
-            // It fails if the event's socket is closed, and then there is nothing to do.
+            // An event fails if its socket is closed, and then there is nothing to do.
             let _ = self.carry_out(event);
         }
     }

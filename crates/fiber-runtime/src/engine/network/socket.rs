@@ -35,10 +35,10 @@ impl SocketId {
 
 pub(crate) struct Socket {
     pub(super) id: SocketId,
-    /// Port 0 until the socket is bound or connects.
+    /// The local address. Its port is 0 until the socket is bound or connects.
     pub(crate) local: SocketAddr,
     pub(super) state: State,
-    /// The next call reports it, once (`SO_ERROR`).
+    /// The pending error (`SO_ERROR`), which the next call reports once.
     pub(crate) error: Option<c_int>,
     pub(crate) options: Options,
     /// When the last packet for this socket arrives, or has arrived.
@@ -75,7 +75,7 @@ pub(super) struct Connection {
 /// have an effect. An accepted socket inherits the options of its listener.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Options {
-    /// The idle time and the interval.
+    /// The idle time before the first keepalive probe, and the interval between probes.
     pub(crate) keepalive: Option<(Duration, Duration)>,
     pub(crate) linger: Option<Duration>,
     pub(crate) reuse_port: bool,

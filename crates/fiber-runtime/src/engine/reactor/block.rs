@@ -40,7 +40,7 @@ pub(crate) fn wait(fd: RawFd, interest: Interest, deadline: Option<Instant>) -> 
     super::wait(fd, interest, deadline).map_err(stop_of)
 }
 
-/// Why a wait of the reactor's ended.
+/// Converts the error of a wait in the reactor into the reason why the operation stops.
 pub(crate) fn stop_of(error: std::io::Error) -> Stop {
     match error.raw_os_error() {
         Some(errno) => Stop::Errno(errno),
@@ -89,9 +89,9 @@ pub(crate) fn is_ready(fd: RawFd, events: libc::c_short) -> Result<bool, Stop> {
     poll(&mut [pollfd { fd, events, revents: 0 }], Some(Duration::ZERO)).map(|ready| ready > 0)
 }
 
-/// Waits until `poll(2)` says that `fd` is ready for `interest`, has failed or has ended. Asked
-/// each time, because readiness may be reported early, and because what was left unread makes no
-/// new edge.
+/// Waits until `poll(2)` says that `fd` is ready for `interest`, has failed or has ended. It asks
+/// `poll` each time, because a wake may be spurious, and because data that was left unread causes
+/// no new edge event.
 pub(crate) fn until_ready(fd: RawFd, interest: Interest, deadline: Option<Instant>) -> Result<(), Stop> {
     let events = match interest {
         Interest::Read => libc::POLLIN | libc::POLLPRI | libc::POLLRDHUP,
@@ -115,8 +115,8 @@ pub(crate) fn until_ready(fd: RawFd, interest: Interest, deadline: Option<Instan
 /// Waits until an instant, without unwinding.
 ///
 /// # Errors
-/// `ECANCELED`, early, if the fiber is cancelled; `TimedOut` if the deadline of a scope passes
-/// first. In both cases the fiber yields.
+/// Fails early with `ECANCELED` if the fiber is cancelled, and with `TimedOut` if the deadline of a
+/// scope passes first. In both cases the fiber yields.
 pub(crate) fn sleep_until(until: Instant) -> Result<(), Stop> {
     #[cfg(feature = "hook")]
     thread_locals::keep_copied_handle();

@@ -1,13 +1,13 @@
-//! How calls on a descriptor wait, remembered: a hooked call that has to wait asks the kernel
-//! whether the descriptor is `O_NONBLOCK` and for how long its socket is willing to wait, and need
-//! not ask again while nothing of the kind changes.
+//! Caches whether a descriptor blocks, and for how long. A hooked call that has to wait asks the
+//! kernel whether the descriptor is `O_NONBLOCK`, and what timeout its socket has. Later calls use
+//! that answer while neither setting changes.
 //!
-//! Both belong to the open file, which duplicates, forked processes and receivers of `SCM_RIGHTS`
-//! share, so a record of what was set by descriptor number would be wrong: setting it through one
-//! number changes it for others. What is recorded is the kernel's answer, together with the *epoch*
-//! in which it was given. The hooks of `fcntl`, `ioctl` and `setsockopt` begin a new epoch after
-//! they have made any descriptor `O_NONBLOCK` or have changed any socket's timeout; an answer of an
-//! earlier epoch is not believed.
+//! Both settings belong to the open file, which duplicates, forked processes and receivers of
+//! `SCM_RIGHTS` share, so a record of what was set by descriptor number would be wrong: setting it
+//! through one number changes it for others. What is recorded is the kernel's answer, together with
+//! the *epoch* in which it was given. The hooks of `fcntl`, `ioctl` and `setsockopt` begin a new
+//! epoch after they have made any descriptor `O_NONBLOCK` or have changed any socket's timeout; an
+//! answer of an earlier epoch is discarded.
 //!
 //! ```text
 //!   fiber that waits                        thread that changes
@@ -15,15 +15,16 @@
 //!   ask the kernel                          epoch += 1 (Release)
 //!   record the answer with that epoch       returns: code after this point sees the new epoch
 //! ```
-//! An answer recorded with the new epoch was given after the change. One recorded with the old
-//! epoch may be older, and is believed until the change returns, as if the call had begun before
-//! it.
+//! An answer with the new epoch was given after the change. An answer with the old epoch may
+//! predate the change. It is used until the changing call returns, as if the waiting call had begun
+//! first.
 //!
-//! Only "it blocks" is recorded, so that clearing `O_NONBLOCK` begins no epoch.
+//! Only the answer that a descriptor blocks is recorded, so clearing `O_NONBLOCK` need not begin an
+//! epoch.
 //!
-//! Not heard: a change by a raw system call past libc or by another process that shares the open
-//! file, once a fiber has waited for the descriptor. Its calls then go on blocking the fiber until
-//! the next epoch.
+//! The cache misses a change that a raw system call makes without libc, or that another process
+//! makes to a shared open file. If a fiber has already waited for the descriptor, its calls then go
+//! on blocking the fiber until the next epoch.
 
 use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,33 +33,35 @@ use std::time::Duration;
 use super::{Interest, table};
 use crate::engine::scheduler::worker::Worker;
 
-/// Zero is the epoch of no answer.
+/// The current epoch. It begins at 1, because 0 marks an entry without an answer.
 static EPOCH: AtomicU64 = AtomicU64::new(1);
 
 /// The kernel's answers about one direction of a descriptor that blocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct BlockingMode {
     epoch: u64,
-    /// `SO_RCVTIMEO` or `SO_SNDTIMEO`; none is for ever.
+    /// The value of `SO_RCVTIMEO` or `SO_SNDTIMEO`. `None` means that calls wait for ever.
     timeout: Option<Duration>,
 }
 
-/// Some descriptor has just been made `O_NONBLOCK`, or has been given another timeout.
+/// Begins a new epoch. Call it after a descriptor has been made `O_NONBLOCK`, or has got another
+/// timeout.
 pub(crate) fn changed() {
     // Release pairs with the Acquire in `timeout`: a thread that sees the new epoch sees the change
     // when it asks the kernel.
     EPOCH.fetch_add(1, Ordering::Release);
 }
 
-/// For how long a call of the calling fiber that has to wait for `fd` waits; none is for ever.
-/// `ask` asks the kernel; what does not wait at all is an error of its, and not remembered.
+/// Returns how long a call of the calling fiber may wait for `fd`, where `None` is for ever. `ask`
+/// gets that from the kernel, and returns an error for a descriptor that does not block. Errors are
+/// not cached.
 pub(crate) fn timeout<E>(
     fd: RawFd,
     interest: Interest,
     ask: impl FnOnce() -> Result<Option<Duration>, E>,
 ) -> Result<Option<Duration>, E> {
-    // Acquire pairs with the Release in `changed`. Read before the kernel is asked, as is the
-    // generation: the number may be of another file when it has answered.
+    // Acquire pairs with the Release in `changed`. The epoch and the generation are read before the
+    // kernel is asked, because the number may belong to another file by the time it answers.
     let epoch = EPOCH.load(Ordering::Acquire);
     let generation = table::entry(fd).map(table::Entry::generation);
     let known = Worker::with_current_fiber(|worker, _| worker.blocking_mode(fd, interest)).flatten();
@@ -101,8 +104,8 @@ mod tests {
                 assert_eq!(timeout(fd.as_raw_fd(), interest, answer), Ok(LONG));
                 asked.get()
             };
-            // Other tests of this process may begin epochs: as soon as none did, the kernel is not
-            // asked again.
+            // Other tests of this process may begin epochs. In the first round in which none does,
+            // the kernel is not asked again.
             let settled =
                 |fd: &dyn AsRawFd, interest| (0..1000).any(|_| ask(fd, interest) == ask(fd, interest));
             assert!(settled(&one, Interest::Read), "asked {} times", asked.get());
@@ -126,11 +129,12 @@ mod tests {
         runtime.block_on(|| {
             let (one, _other) = std::io::pipe().unwrap();
             let past = Some(crate::time::now());
-            // Registers it.
+            // This wait registers the descriptor.
             reactor::wait(one.as_raw_fd(), Interest::Read, past).unwrap_err();
             let answer = Worker::with_current_fiber(|worker, _| {
                 let fd = one.as_raw_fd();
-                // As for a signal handler that writes to a full descriptor with `O_NONBLOCK`.
+                // This call is nested as that of a signal handler which writes to a full descriptor
+                // with `O_NONBLOCK`.
                 worker.with_readable_source(fd, |_| timeout(fd, Interest::Read, || Err(libc::EAGAIN)))
             });
             assert_eq!(answer.flatten(), Some(Err(libc::EAGAIN)));

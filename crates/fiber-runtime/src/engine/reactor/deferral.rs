@@ -50,7 +50,7 @@ impl Drop for IoDeferral {
     }
 }
 
-/// The worker's side of an [`IoDeferral`]. The default has ended.
+/// The worker's side of an [`IoDeferral`]. The default value is a deferral that has ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Deferral {
     /// Its limit, in the worker's nanoseconds.
@@ -75,7 +75,7 @@ impl Deferral {
         if worker.port().state() == State::Parked {
             let nanos = deadline.map_or(self.until, |it| it.min(self.until)).saturating_sub(now);
             let mut asked = [libc::pollfd { fd: wake, events: libc::POLLIN, revents: 0 }];
-            // After a signal, the worker looks for work as after any other sleep.
+            // If a signal interrupts the sleep, the worker looks for work as after any other sleep.
             let _ = block::poll(&mut asked, Some(Duration::from_nanos(nanos)));
         }
     }

@@ -9,13 +9,14 @@
 //! An edge that finds no waiter is remembered: the next wait returns at once and the caller tries
 //! again. So the order of "try", "wait" and "edge" does not matter.
 //!
-//! - [`table`]: the process-wide generations by which a closed and reused descriptor number differs
-//!   from the old one.
-//! - [`poller`]: the worker's own part; [`source`]: its state of each descriptor.
-//! - [`socket_buffer`]: which receives need not be tried; [`blocking_mode`]: whether and how long
-//!   calls on a descriptor wait.
-//! - [`several`]: several descriptors at once; [`block`]: waits of fibers and threads that do not
-//!   unwind.
+//! - [`table`] has the process-wide generations that tell a reused descriptor number from the
+//!   closed one.
+//! - [`poller`] is the worker's epoll instance, and [`source`] the worker's state of each
+//!   descriptor.
+//! - [`socket_buffer`] knows which receives need not be tried. [`blocking_mode`] caches whether and
+//!   how long calls on a descriptor wait.
+//! - [`several`] waits for several descriptors at once. [`block`] has the waits of fibers and
+//!   threads that do not unwind.
 //! - [`deferral`]: sleeps that descriptors do not end.
 
 pub(crate) mod block;
@@ -43,9 +44,9 @@ use crate::sys;
 /// The readiness that a fiber waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interest {
-    /// Bytes, a connection, end of stream, or an error to collect.
+    /// The descriptor has bytes, a new connection, the end of its stream, or an error.
     Read,
-    /// Room, the end of a connect, or an error to collect.
+    /// The descriptor has room for bytes, has finished connecting, or has an error.
     Write,
 }
 
@@ -56,7 +57,7 @@ pub enum Interest {
 /// - `TimedOut` when `deadline` passes first.
 /// - `ECANCELED` when the descriptor is being closed ([`closing`]) or the fiber was cancelled.
 /// - `Unsupported` outside a fiber and in a simulation, which has no descriptors.
-/// - What `epoll_ctl` says: `EPERM` for files that are always ready, `EBADF`.
+/// - The errors of `epoll_ctl`, such as `EBADF`, or `EPERM` for files that are always ready.
 #[inline]
 pub(crate) fn wait(fd: RawFd, interest: Interest, deadline: Option<Instant>) -> io::Result<()> {
     Worker::with_current_fiber(|worker, fiber| worker.wait_for_descriptor(fiber, fd, interest, deadline))
@@ -96,16 +97,17 @@ pub(crate) fn closing(fd: RawFd) {
     });
 }
 
-/// Says that `fd` may be closed unseen from now on. Each worker registers the number again at its
-/// next wait for it, because it may be another file's by then. Waits go on.
+/// Says that `fd` may be closed from now on without a call of [`closing`]. Each worker registers
+/// the number again at its next wait for it, because it may belong to another file by then. Waits
+/// in progress go on.
 pub(crate) fn renew(fd: RawFd) {
     if let Some(entry) = table::existing(fd) {
         entry.renew();
     }
 }
 
-/// Says that all descriptors from `first` to `last` are about to be closed: see [`closing`]. A
-/// child of `vfork` closes its own.
+/// Says that all descriptors from `first` to `last` are about to be closed, as [`closing`] does for
+/// one. It has no effect in a child of `vfork`, which closes only its own descriptors.
 #[cfg(feature = "hook")]
 pub(crate) fn closing_range(first: u32, last: u32) {
     if !sys::is_child_in_our_memory() {

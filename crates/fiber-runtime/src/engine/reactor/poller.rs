@@ -42,7 +42,8 @@ pub(crate) struct IoWaiter {
     fiber: NonNull<Header>,
     fd: RawFd,
     interest: Interest,
-    /// The round of the waiters, and the closes of the source, when the wait began.
+    /// The round of the list of waiters, and the source's count of closes, at the beginning of the
+    /// wait.
     round: u64,
     closes: u32,
 }
@@ -330,7 +331,8 @@ impl Worker {
             source.renewals = renewals;
         }
         if is_renewed {
-            // The kernel reports anew what is ready.
+            // After the registration, the kernel reports again what is ready, so the cached state
+            // is reset.
             source.socket_buffer = SocketBuffer::default();
         }
         Ok(source)

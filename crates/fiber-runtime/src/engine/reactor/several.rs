@@ -36,24 +36,24 @@ pub(crate) fn wanted(fds: &[pollfd]) -> Vec<Wanted> {
     .collect()
 }
 
-/// Waits until one of `wanted` may be ready, or perhaps less. Called in a fiber.
+/// Waits until one of `wanted` may be ready, and may also return early. Only fibers call this.
 ///
 /// # Errors
-/// `TimedOut`, and `ECANCELED` as of [`super::wait`].
+/// Fails with `TimedOut` or `ECANCELED` in the same cases as [`super::wait`].
 pub(crate) fn wait(wanted: &[Wanted], deadline: Option<Instant>) -> Result<(), Stop> {
     let until = |instant: Instant| block::sleep_until(deadline.map_or(instant, |limit| limit.min(instant)));
     let long = || clock::now() + Duration::from_secs(3600);
     let outcome = match *wanted {
-        // Nothing but time.
+        // There is no descriptor, so the fiber only waits for the deadline.
         [] => return until(long()),
         [(fd, interest)] => block::wait(fd, interest, deadline),
         _ => wait_for_any(wanted, deadline).map_err(block::stop_of),
     };
     match outcome {
-        // A file that cannot be registered (a regular one) is always as ready as it is now.
+        // A file that cannot be registered, such as a regular one, never changes its readiness.
         Err(Stop::Errno(libc::EPERM)) => until(long()),
-        // It has just been closed; or it is an epoll instance around several others, or the
-        // worker's own; or the user has no more watches.
+        // The descriptor has just been closed, or is an epoll instance that cannot be nested in the
+        // worker's, or the user's limit of epoll watches is reached.
         Err(Stop::Errno(libc::EBADF | libc::ELOOP | libc::EINVAL | libc::ENOSPC | libc::ENOMEM)) => {
             until(clock::now() + PAUSE)
         }
@@ -67,11 +67,11 @@ fn wait_for_any(wanted: &[Wanted], deadline: Option<Instant>) -> io::Result<()> 
     )
 }
 
-/// Waits until `poll(2)` says that one of `fds` is ready and marks which; none when `deadline` has
-/// passed.
+/// Waits until `poll(2)` says that one of `fds` is ready, and marks those that are. It marks none
+/// if `deadline` passes first.
 ///
 /// # Errors
-/// The errors of [`block::wait`]; `TimedOut` for the deadline of a scope only.
+/// The errors of [`block::wait`]. It returns `TimedOut` only for the deadline of a scope.
 pub(crate) fn poll_until(fds: &mut [pollfd], deadline: Option<Instant>) -> Result<usize, Stop> {
     if let Some(stop) = cancel::stop_of_call() {
         return Err(stop);

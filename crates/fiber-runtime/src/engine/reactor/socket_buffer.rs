@@ -18,25 +18,25 @@
 //!   events are taken               the edge clears the flag, and wakes the waiters or is remembered
 //!   next receive, flag set         no edge since t: no byte since t. Waits, and the next edge ends the wait
 //! ```
-//! - An edge taken *before* the receive may have been for bytes that it took: it clears a flag that
-//!   is set again after.
+//! - An edge that was taken *before* the receive may have been for the bytes that the receive took.
+//!   It clears the flag, and the receive sets it again.
 //! - Another fiber of this worker that reads the same socket and leaves bytes was woken by an edge,
 //!   which cleared the flag; one on another worker has flags and edges of its own, and can only
 //!   take bytes away.
 //! - The end of the stream and errors make one edge. It may have been taken together with that of
 //!   the last bytes, before they were received; so an event that says so (`EPOLLRDHUP`, `EPOLLHUP`,
-//!   `EPOLLERR`) switches this off permanently for the socket. One that is not taken yet will end
-//!   the wait.
-//! - A receive stops short at urgent data although more follows. Its event says `EPOLLPRI`, and
-//!   counts the same.
+//!   `EPOLLERR`) switches this off permanently for the socket. Such an event that has not been
+//!   taken yet ends the wait.
+//! - A receive stops short at urgent data although more follows. Its event says `EPOLLPRI`, which
+//!   also switches the flag off permanently.
 //!
 //! Only plain TCP qualifies. A Unix stream also stops where file descriptors were attached to the
 //! bytes, a datagram socket after each datagram, kernel TLS between records (the hook of
 //! `setsockopt` notes that one is made; code that installs it past libc must not read such a socket
 //! through this crate's types).
 //!
-//! Deadlines: a wait that ends by its deadline is followed by one try, so that bytes whose edge has
-//! not been taken yet are received as they always were.
+//! A wait that ends by its deadline is followed by one more try, so that bytes whose edge has not
+//! been taken yet are still received.
 
 use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -47,8 +47,8 @@ use super::source::Source;
 use crate::engine::scheduler::worker::Worker;
 use crate::sys;
 
-/// Receives with these do not take bytes off the front of the stream, or do not say how many there
-/// were.
+/// A receive with one of these flags does not take bytes off the front of the stream, or does not
+/// say how many there were.
 const OTHER: c_int = libc::MSG_PEEK | libc::MSG_OOB | libc::MSG_ERRQUEUE | libc::MSG_TRUNC;
 
 /// Whether some socket of the process has been given an upper layer protocol (kernel TLS).
@@ -58,19 +58,20 @@ static LAYERED: AtomicBool = AtomicBool::new(false);
 /// with it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum SocketBuffer {
-    /// Not asked yet what it is.
+    /// The kernel has not been asked yet what kind of descriptor this is.
     #[default]
     Unknown,
     /// A TCP socket that may have bytes.
     Open,
     /// A TCP socket that was empty, with no edge since.
     Drained,
-    /// Not a TCP socket, or one whose end, error or urgent data has been seen: always tried.
+    /// The descriptor is not a TCP socket, or its end, an error or urgent data has been seen. Each
+    /// receive is tried.
     Unfit,
 }
 
 impl SocketBuffer {
-    /// An edge for reading; `last` if it may be the last one.
+    /// Records an edge for reading. `last` says that no further edge may follow.
     pub(super) fn edge(&mut self, last: bool) {
         match self {
             _ if last => *self = SocketBuffer::Unfit,
@@ -83,7 +84,8 @@ impl SocketBuffer {
 /// Some socket of the process gets an upper layer protocol: from now on no receive is skipped.
 #[cfg(feature = "hook")]
 pub(crate) fn layered() {
-    // Relaxed: a program that installs it on one thread and reads on another has ordered the two.
+    // Relaxed: a program that installs the protocol on one thread and reads on another has already
+    // ordered those two steps.
     LAYERED.store(true, Ordering::Relaxed);
 }
 
@@ -95,8 +97,8 @@ pub(crate) fn is_drained(fd: RawFd, flags: c_int) -> bool {
         && !LAYERED.load(Ordering::Relaxed)
 }
 
-/// The calling fiber has just received `count` bytes, not none, of up to `room` from `fd`. Comes
-/// before anything that may take events.
+/// Records that the calling fiber has just received `count` bytes from `fd`, at least one, into a
+/// buffer of `room` bytes. Call it before anything that may poll for events.
 #[inline]
 pub(crate) fn received(fd: RawFd, flags: c_int, count: usize, room: usize) {
     if count >= room || flags & OTHER != 0 {

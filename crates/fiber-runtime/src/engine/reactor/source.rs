@@ -56,7 +56,7 @@ impl Sources {
 #[repr(C, align(64))]
 pub(super) struct Source {
     pub(super) generation: u32,
-    /// The number's count of renewals at the last registration.
+    /// The descriptor number's count of renewals in the table, at its last registration.
     pub(super) renewals: u32,
     /// How often the worker has seen the number closed. It wraps.
     pub(super) closes: u32,
@@ -85,7 +85,7 @@ pub(super) struct Direction {
     pub(super) registered: bool,
     /// An edge came while no fiber waited.
     pub(super) ready: bool,
-    /// All are woken by an edge: the kernel does not say for how many it is enough.
+    /// An edge wakes all waiters, because the kernel does not say how many of them it could serve.
     pub(super) waiters: Waiters,
     /// How blocking calls wait for it.
     pub(super) blocking_mode: BlockingMode,
@@ -94,7 +94,7 @@ pub(super) struct Direction {
 /// Fibers in order of arrival. A single one needs no allocation.
 ///
 /// # Invariants
-/// Without `first` there are no `others`.
+/// If `first` is empty, so is `others`.
 #[derive(Default)]
 pub(super) struct Waiters {
     first: Option<NonNull<Header>>,
@@ -120,7 +120,7 @@ impl Waiters {
         }
     }
 
-    /// Removes `fiber` once: it has a place for each of its waits.
+    /// Removes one entry of `fiber`. A fiber has an entry for each of its waits.
     pub(super) fn remove(&mut self, fiber: NonNull<Header>) {
         if self.first == Some(fiber) {
             self.first = (!self.others.is_empty()).then(|| self.others.remove(0));

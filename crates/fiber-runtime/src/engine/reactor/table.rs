@@ -15,13 +15,14 @@ const CHUNKS: usize = 4096;
 
 /// One descriptor number.
 pub(crate) struct Entry {
-    /// The generation in the upper half, in the lower half the mask bits of the ports that have
-    /// registered this generation. One word, so that a close reads both at the same moment.
+    /// The upper half has the generation, and the lower half the mask bits of the ports that have
+    /// registered this generation. Both are in one word, so that a close reads them at the same
+    /// moment.
     state: AtomicU64,
     /// How often the number may have got another file under the same generation.
     renewals: AtomicU32,
-    /// A generation in the upper half, in the lower half a note about its file. Not valid under any
-    /// other generation.
+    /// The upper half has a generation, and the lower half a note about the file of that
+    /// generation. The note is not valid for any other generation.
     #[cfg(feature = "hook")]
     note: AtomicU64,
 }
@@ -62,18 +63,20 @@ impl Entry {
         before.unwrap_or_else(|word| word) as u32
     }
 
-    /// The number's file may be closed unseen from now on: registrations are to be made again.
+    /// Makes the workers register the number again, because its file may be closed unnoticed from
+    /// now on.
     pub(crate) fn renew(&self) {
         // Release pairs with the Acquire in `renewals`.
         self.renewals.fetch_add(1, Ordering::Release);
     }
 
-    /// A registration made at another count may be of an earlier file.
+    /// Returns the count of renewals. A registration that was made at another count may belong to
+    /// an earlier file.
     pub(crate) fn renewals(&self) -> u32 {
         self.renewals.load(Ordering::Acquire)
     }
 
-    /// Returns the note about the file of `generation`. 0 is none.
+    /// Returns the note about the file of `generation`, or 0 if there is none.
     #[cfg(feature = "hook")]
     #[inline]
     pub(crate) fn note(&self, generation: u32) -> u32 {
@@ -82,7 +85,8 @@ impl Entry {
         if (note >> 32) as u32 == generation { note as u32 } else { 0 }
     }
 
-    /// Notes something of the file, seen after the generation was.
+    /// Stores a note about the file. The caller must have read `generation` before it inspected the
+    /// file.
     #[cfg(feature = "hook")]
     pub(crate) fn set_note(&self, generation: u32, note: u32) {
         self.note.store(u64::from(generation) << 32 | u64::from(note), Ordering::Relaxed);
@@ -122,7 +126,7 @@ pub(crate) fn existing(fd: RawFd) -> Option<&'static Entry> {
 pub(crate) fn existing_in(first: u32, last: u32) -> impl Iterator<Item = RawFd> {
     let (first, last) = (first as usize, (last as usize).min(CHUNK * CHUNKS - 1));
     let chunks = (first / CHUNK..=last / CHUNK).filter(|&chunk| {
-        // Relaxed: null or not; the chunk is not looked into.
+        // Relaxed: the pointer is only compared with null, and the chunk is not read.
         TABLE.get(chunk).is_some_and(|chunk| !chunk.load(Ordering::Relaxed).is_null())
     });
     let numbers = move |chunk: usize| (chunk * CHUNK).max(first)..=(chunk * CHUNK + CHUNK - 1).min(last);
@@ -138,8 +142,8 @@ pub(crate) fn entry(fd: RawFd) -> Option<&'static Entry> {
     existing(fd)
 }
 
-/// A function of its own, and made in place: a chunk on the stack would be two more pages of every
-/// fiber that waits for a descriptor.
+/// Allocates a chunk in place, and in a function of its own. A chunk on the stack would cost two
+/// more pages in every fiber that waits for a descriptor.
 #[cold]
 #[inline(never)]
 fn add_chunk(chunk: usize) {

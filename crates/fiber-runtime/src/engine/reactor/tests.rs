@@ -64,7 +64,7 @@ fn an_edge_without_a_waiter_is_remembered() {
         right.write_all(b"x").unwrap();
         time::sleep(Duration::from_millis(5));
         wait(fd, Interest::Read, soon()).unwrap();
-        // And it is remembered once.
+        // The edge is remembered only once.
         assert_eq!(wait(fd, Interest::Read, shortly()).unwrap_err().kind(), ErrorKind::TimedOut);
     });
 }

@@ -1,6 +1,7 @@
 //! Wakes the monitor's thread when a worker wakes. The monitor sleeps while all workers do.
 //!
-//! Neither misses the other: each writes and then reads.
+//! The worker and the monitor each write their own state and then read the other's, so neither
+//! misses the other.
 //!
 //! ```text
 //!   monitor                                   worker that wakes
@@ -13,7 +14,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::thread::Thread;
 
-/// The monitor sleeps until it is woken.
+/// Set while the monitor sleeps without a timeout.
 static ASLEEP: AtomicBool = AtomicBool::new(false);
 
 /// The monitor's thread, once it has started.

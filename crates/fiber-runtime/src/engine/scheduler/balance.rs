@@ -1,16 +1,16 @@
 //! Placement by load, for fibers that run for long: a started fiber never changes its worker, so it
 //! should start on the right one.
 //!
-//! A worker's load is what it has: fibers alive, those of them that are ready (counted again,
-//! for they want the processor now), and fibers that were sent there by load and have not begun.
-//! The last are what makes a burst spread: the worker's own counters know of a fiber only when it
-//! starts.
+//! A worker's load is the sum of its living fibers, its ready fibers, and the fibers that were sent
+//! to it by load and have not begun. Ready fibers count twice, because they want the processor now.
+//! The fibers that were sent make a burst of spawns spread, because the worker's own counters
+//! include a fiber only when it starts.
 //!
-//! Fibers in its queues that have not started are not asked for. Those that were sent there by load
-//! would be counted twice, and the worker publishes only from time to time what is in its queues:
-//! after they had begun it would seem to have them again, and get too few of the next. Spawning on
-//! any worker ([`super::shared`]) needs none of this, since idle workers steal what has not
-//! started.
+//! The un-started fibers in a worker's queues are not counted. Those that were sent by load would
+//! be counted twice. A worker also publishes the length of its queues only from time to time, so it
+//! would seem to have fibers that have already begun, and would get too few of the next ones. A
+//! spawn on any worker ([`super::shared`]) needs no placement by load, because idle workers steal
+//! fibers that have not started.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -23,7 +23,8 @@ use super::shared::Shared;
 /// is nearly as good, and reading every worker's counters would cost more than the spawn.
 const SCAN: usize = 8;
 
-/// A fiber on its way to a worker. Dropped when it begins, or when it never will.
+/// Counts a fiber on its way to a worker. It is dropped when the fiber begins, or when the fiber
+/// will never begin.
 pub(crate) struct Arrival {
     port: &'static Port,
     worker: usize,
@@ -37,14 +38,14 @@ impl Arrival {
 
 impl Drop for Arrival {
     fn drop(&mut self) {
-        // Relaxed, here and below: a count that decides nothing but where the next one goes.
+        // Relaxed, here and below: the count only decides where the next fiber goes.
         self.port.arriving.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl Shared {
-    /// The least loaded worker of `among`, or of all if none of these exists. It counts one fiber
-    /// more from now on.
+    /// Chooses the least loaded worker of `among`, or of all workers if none of those exists. That
+    /// worker's load includes the new fiber from now on.
     pub(crate) fn least_loaded(&self, among: Range<usize>) -> Arrival {
         let all = self.ports().len();
         let existing = among.start..among.end.min(all);
@@ -52,7 +53,8 @@ impl Shared {
         let random = thread_random();
         let start = (random >> 32) as usize % count;
         let worker = if count <= SCAN {
-            // From a random one on, so that equals get the same share.
+            // The scan begins at a random worker, so that workers with equal loads get equal
+            // shares.
             let workers = (0..count).map(|at| first + (start + at) % count);
             workers.min_by_key(|&worker| self.load(worker)).unwrap_or(first)
         } else {
@@ -64,8 +66,8 @@ impl Shared {
         Arrival { port, worker }
     }
 
-    /// Smaller is better: a worker without a thread comes last, and of equal ones one that sleeps
-    /// comes first.
+    /// Returns a key by which the best worker sorts first. A worker without a thread comes last,
+    /// and among equal loads a sleeping worker comes first.
     fn load(&self, worker: usize) -> (bool, u64, bool) {
         let port = self.ports()[worker];
         let counters = &port.counters;

@@ -11,11 +11,12 @@ use super::worker::Worker;
 use crate::engine::fiber::header::{Header, Phase, Unstarted};
 
 impl Worker {
-    /// Calls `each` on the started fibers, in the order of the table, beginning at place `from`;
-    /// returns the place to go on from when `each` returned false, `None` when the table is
-    /// through. Takes no lock and allocates nothing.
+    /// Calls `each` on the started fibers in the order of the table, beginning at index `from`. If
+    /// `each` returns false, returns the index at which to continue. Returns `None` at the end of
+    /// the table. Takes no lock and allocates nothing.
     pub(crate) fn for_each_started(&self, from: u32, mut each: impl FnMut(&Header) -> bool) -> Option<u32> {
-        // It is never borrowed for a change here (see the module), so nothing is lost by giving up.
+        // The table changes only between two resumes, so it is never borrowed for a change here,
+        // and this early return loses nothing.
         let alive = self.alive.try_borrow().ok()?;
         for place in from as usize..alive.capacity() {
             if let Some(fiber) = alive.get(place) {
@@ -47,8 +48,8 @@ impl Worker {
         (0..self.queues.low_priority.waiting().min(limit))
             .filter_map(|ahead| self.queues.low_priority.peek(ahead))
             .for_each(|fiber| look(fiber, &mut each));
-        // A deque cannot be looked into. What comes off its end goes back there in the same order,
-        // and a thief that comes meanwhile takes from the other end.
+        // A deque cannot be iterated. So its fibers are taken off its end, and put back in the same
+        // order. A worker that steals meanwhile takes from the other end.
         let taken: Vec<Unstarted> = std::iter::from_fn(|| self.queues.stealable.pop())
             .take(self.queues.stealable.len().min(limit))
             .collect();

@@ -7,12 +7,13 @@
 use super::random::thread_random;
 use super::worker::Worker;
 
-/// One look around or sleep in `SAMPLE_SHARE`, on average, is followed by a run that is timed.
-/// Which one is left to chance: a worker may do the same thing every sixteen looks.
+/// On average, one in `SAMPLE_SHARE` of a worker's looks and sleeps is followed by a timed run. The
+/// choice is random, because a worker's work may repeat with just that period.
 const SAMPLE_SHARE: u32 = 16;
 
 impl Worker {
-    /// Publishes what waits, what is ready and what is kept. Called between two resumes.
+    /// Publishes the worker's gauges, such as its numbers of waiting and of ready fibers. Called
+    /// between two resumes.
     pub(super) fn publish(&self) {
         let counters = self.counters();
         let behind = self.queues.last.len() + self.queues.low_priority.waiting();
@@ -37,14 +38,15 @@ impl Worker {
         self.sim().is_none()
     }
 
-    /// How many resumes the worker makes after a sleep before it looks around. One that sleeps
-    /// often does not get to a look for long; so that its runs are timed as well, some sleeps are
-    /// followed by one at once.
+    /// Returns how many resumes the worker makes after a sleep before its next look at timers and
+    /// events. A worker that sleeps often rarely uses up its budget. So that its runs are timed,
+    /// too, some sleeps are followed by a look at once.
     pub(super) fn budget_after_sleep(&self) -> u32 {
         if self.count_down() > 0 { self.interval.get() } else { 0 }
     }
 
-    /// Looks and sleeps left, this one included.
+    /// Counts a look or a sleep. Returns how many were left until the next timed run, including
+    /// this one.
     fn count_down(&self) -> u32 {
         let left = self.sample_in.get();
         self.sample_in.set(left.saturating_sub(1));

@@ -45,7 +45,7 @@ impl Worker {
         self.port().set_state(State::Searching);
         let found = self.steal();
         self.port().set_state(State::Running);
-        // The last searcher to find work wakes the next: there may be more.
+        // If the last searcher finds work, it wakes another worker, because there may be more.
         if self.shared().end_search() && found {
             self.shared().wake_searcher();
         }

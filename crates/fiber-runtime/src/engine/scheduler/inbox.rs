@@ -10,7 +10,7 @@ use std::ptr::{NonNull, null_mut};
 use crate::engine::fiber::header::Header;
 use crate::primitive::{AtomicPtr, Ordering};
 
-/// See the module's documentation. Owns one reference to each fiber in it.
+/// The inbox of one worker. It owns one reference to each fiber in it.
 pub(crate) struct Inbox {
     head: AtomicPtr<Header>,
 }
@@ -41,7 +41,7 @@ impl Inbox {
         }
     }
 
-    /// Whether nothing waits. A snapshot.
+    /// Whether the inbox is empty at this moment.
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.head.load(Ordering::Relaxed).is_null()

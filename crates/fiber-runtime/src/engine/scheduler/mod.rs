@@ -15,7 +15,7 @@
 //! - [`port`]: the part of a worker that other threads may use. [`inbox`]: fibers that they have
 //!   woken. [`running`]: the fiber that runs. [`alarm`]: wakes the monitor.
 //! - [`shared`]: what the workers of a runtime have in common. [`balance`]: places fibers by load.
-//!   [`ids`]: their numbers.
+//!   [`ids`] gives fibers their numbers.
 //! - [`fibers`]: visits the fibers of a worker, for dumps. [`gauges`]: publishes figures.
 //! - [`simulated`]: the clock and the choices of a simulation.
 

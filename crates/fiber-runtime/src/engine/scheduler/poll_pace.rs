@@ -16,7 +16,7 @@ const MAX_PAUSE_NANOS: u64 = 400_000;
 /// The number of ready fibers at which the pause is the longest.
 const LONG_QUEUE: usize = 16;
 
-/// See the module's documentation.
+/// Decides when a busy worker polls for events.
 pub(crate) struct PollPace {
     pause_nanos: Cell<u64>,
 }

@@ -11,8 +11,8 @@
 //!   look at inbox and deques                      state PARKED -> NOTIFIED?  yes: write the eventfd
 //!   nothing there: sleep
 //! ```
-//! One of the two sees the other: a wake is not lost, and the eventfd is written only for a
-//! sleeper.
+//! The waker and the worker each write first and then read, so one of them sees the other's write.
+//! So no wake is lost, and the eventfd is written only for a worker that sleeps.
 
 use std::ptr::NonNull;
 use std::sync::OnceLock;
@@ -64,9 +64,10 @@ impl State {
 
 /// A message that is not about one fiber.
 pub(crate) enum Control {
-    /// `fd` is being closed: its waiters end with an error.
+    /// The descriptor is being closed, so its waiters end with an error.
     Closing(i32),
-    /// Call this, between two resumes, to look at the worker's fibers.
+    /// The worker calls this function between two resumes, so that it can inspect the worker's
+    /// fibers.
     Visit(Box<dyn FnOnce(&Worker) + Send>),
 }
 
@@ -75,14 +76,14 @@ struct ControlNode {
     next: *mut ControlNode,
 }
 
-/// See the module's documentation.
+/// The queues, counters and state through which other threads reach a worker.
 pub(crate) struct Port {
     inbox: CachePadded<Inbox>,
     state: CachePadded<AtomicU8>,
     control: AtomicPtr<ControlNode>,
     /// Process-wide number, from 1; the bit in descriptors' masks derives from it.
     serial: u64,
-    /// Made when a real worker first takes the port; a simulation never sleeps.
+    /// Created when a real worker first takes the port. A simulation never sleeps, and needs none.
     eventfd: OnceLock<OwnedFd>,
     /// Whether a worker that reads control messages has the port.
     has_worker: AtomicBool,
@@ -140,7 +141,8 @@ impl Port {
         PORTS.lock(|ports| ports.free.push(self));
     }
 
-    /// Calls `each` on every has_worker port whose bit is set in `mask` (bit `serial % 32`).
+    /// Calls `each` on every port that has a worker and whose bit is set in `mask`. A port's bit is
+    /// `serial % 32`.
     pub(crate) fn for_each_in_mask(mask: u32, mut each: impl FnMut(&'static Port)) {
         let mut at = 0;
         while let Some(port) = PORTS.lock(|ports| ports.all.get(at).copied()) {
@@ -162,9 +164,10 @@ impl Port {
         self.has_worker.store(has_worker, Ordering::Release);
     }
 
-    /// The calling thread drives the worker from now on, or (false) no longer.
+    /// Records whether the calling thread drives the worker from now on.
     pub(super) fn set_driven(&self, driven: bool) {
-        // Relaxed: a number to send a signal to; the receiver looks whether it is meant.
+        // Relaxed: the number only addresses a signal, and the handler checks whether the signal is
+        // meant for its thread.
         self.thread.store(if driven { sys::thread_id() } else { 0 }, Ordering::Relaxed);
     }
 
@@ -185,9 +188,9 @@ impl Port {
     /// Hands a fiber to the worker and wakes it if it sleeps.
     ///
     /// # Safety
-    /// As for [`Inbox::push`].
+    /// The conditions of [`Inbox::push`] apply.
     pub(crate) unsafe fn post(&self, fiber: NonNull<Header>) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { self.inbox.push(fiber) };
         self.notify();
     }
@@ -208,13 +211,14 @@ impl Port {
         self.notify();
     }
 
-    /// Wakes the worker if it sleeps. What it is to see must have been written before.
+    /// Wakes the worker if it sleeps. The caller must first have written whatever the worker should
+    /// find.
     #[inline]
     pub(crate) fn notify(&self) {
         self.notify_as(State::Notified);
     }
 
-    /// As [`Port::notify`], for the waker that sends a searcher; false if the worker does not
+    /// Works as [`Port::notify`], for the waker that sends a searcher; false if the worker does not
     /// sleep.
     #[inline]
     pub(crate) fn notify_as(&self, state: State) -> bool {
@@ -234,7 +238,7 @@ impl Port {
         woken
     }
 
-    /// The worker says what it does. It does not sleep at the moment.
+    /// Publishes the state of a worker that is awake.
     #[inline]
     pub(crate) fn set_state(&self, state: State) {
         debug_assert!(state != State::Parked, "a worker parks with `park`");
@@ -255,7 +259,8 @@ impl Port {
         fence(Ordering::SeqCst);
     }
 
-    /// The worker is awake again; returns how that came about (`Parked`: by itself).
+    /// Marks the worker as awake, and returns its previous state. `Parked` means that nobody has
+    /// notified it.
     #[must_use]
     pub(crate) fn unpark(&self) -> State {
         let before = State::from(self.state.swap(State::Running as u8, Ordering::SeqCst));

@@ -27,7 +27,7 @@ pub(crate) fn thread_random() -> u64 {
     STATE.with(|state| {
         let mut x = state.get();
         if x == 0 {
-            // The address differs from thread to thread.
+            // The address differs from thread to thread, so it serves as the seed.
             x = std::ptr::from_ref(state) as u64 | 1;
         }
         x ^= x << 13;

@@ -343,7 +343,7 @@ impl Worker {
         }
     }
 
-    /// As [`Worker::resume`], and notes how long the fiber ran.
+    /// Works as [`Worker::resume`], and notes how long the fiber ran.
     #[cold]
     #[inline(never)]
     fn resume_timed(&self, fiber: NonNull<Header>, trace: impl Fn(&Header)) {
@@ -429,7 +429,7 @@ fn next_interval(interval: u32, spent_nanos: u64, queued: usize) -> u32 {
     timely.max(behind_queue).clamp(1, MAX_INTERVAL.into()) as u32
 }
 
-/// The fiber a coroutine belongs to.
+/// The pointer through which a coroutine finds its fiber.
 struct EntryPoint(NonNull<Header>);
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ pub(super) struct RunQueues {
     pub(super) stealable: Deque<Unstarted>,
     pub(super) last: YieldLast,
     pub(super) low_priority: LowPriority,
-    /// The resumes of the short budgets in a row, since new fibers were last overdue.
+    /// The sum of the resumes in consecutive short budgets, since new fibers were last overdue.
     short_resumes: Cell<u32>,
 }
 
@@ -127,7 +127,7 @@ impl Worker {
         resumes >= OVERDUE_RESUMES
     }
 
-    /// See [`ready_fibers`](crate::ready_fibers).
+    /// Returns the number that [`ready_fibers`](crate::ready_fibers) reports.
     #[inline]
     pub(crate) fn ready_fibers(&self) -> usize {
         self.queues.started.len()

@@ -1,10 +1,10 @@
 //! `Running`: shows other threads which fiber a worker runs, also when the worker does not answer.
 //!
-//! A worker that is stuck in a fiber cannot say which. It leaves a pointer to the fiber it resumed
-//! last, with plain stores, and the asker must read the fiber's name without the fiber being freed
-//! meanwhile. That is a Dekker handshake in which the worker, on its hot path, makes no fence: the
-//! asker makes it for both, with `membarrier(2)`, which runs a full barrier on every thread of the
-//! process.
+//! A worker that is stuck in a fiber cannot say which fiber that is. It leaves a pointer to the
+//! fiber it resumed last, with plain stores, and the asker must read the fiber's name without the
+//! fiber being freed meanwhile. That is a Dekker handshake in which the worker, on its hot path,
+//! makes no fence: the asker makes it for both, with `membarrier(2)`, which runs a full barrier on
+//! every thread of the process.
 //!
 //! ```text
 //!   worker, before it gives up a fiber        asker
@@ -15,8 +15,8 @@
 //!   free the fiber                               second will see `audit`: read the name
 //!                                             audit = false
 //! ```
-//! A fiber that was suspended since may stay in the pointer. It is alive, for it could only end by
-//! being resumed.
+//! The pointer may still name a fiber that has been suspended since. That fiber is alive, because
+//! it can end only by being resumed.
 
 use std::ptr::{NonNull, null_mut};
 use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering, compiler_fence};
@@ -24,7 +24,8 @@ use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering, compiler_fence};
 use crate::engine::fiber::header::Header;
 use crate::sys;
 
-/// See the module's documentation.
+/// The pointer to the fiber that a worker has resumed last, and the flag with which another thread
+/// protects it.
 pub(crate) struct Running {
     fiber: AtomicPtr<Header>,
     audit: AtomicBool,
@@ -42,8 +43,8 @@ impl Running {
         self.fiber.store(fiber.as_ptr(), Ordering::Relaxed);
     }
 
-    /// The worker is about to give up the fiber it resumed last, or to do something that is no
-    /// fiber's.
+    /// Clears the pointer before the worker releases the fiber that it resumed last, or does work
+    /// that belongs to no fiber.
     #[inline]
     pub(super) fn clear(&self) {
         self.fiber.store(null_mut(), Ordering::Relaxed);
@@ -67,10 +68,10 @@ impl Running {
         self.inspect(Header::identify)
     }
 
-    /// Calls `look` on the fiber, of which it may read what is fixed and nothing else.
+    /// Calls `look` on the fiber. `look` may read only the fields that never change.
     fn inspect<R>(&self, look: impl FnOnce(&Header) -> R) -> Option<R> {
         if self.audit.swap(true, Ordering::SeqCst) {
-            // Another thread asks.
+            // Another thread is inspecting the fiber at this moment.
             return None;
         }
         let seen = sys::membarrier().ok().and_then(|()| {

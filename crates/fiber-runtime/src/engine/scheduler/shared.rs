@@ -20,19 +20,20 @@ use crate::primitive::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence};
 use crate::spin::Spin;
 use crate::sys;
 
-/// See the module's documentation.
+/// The configuration, the ports, the queues and the flags that all workers of a runtime use.
 pub(crate) struct Shared {
     config: Config,
     ports: Box<[&'static Port]>,
     stealers: Box<[Stealer<Unstarted>]>,
-    /// Per worker, fibers placed there from outside that any worker may take: while the worker is
-    /// stuck in a fiber, others do.
+    /// For each worker, the fibers that were placed there from outside. Any worker may take them,
+    /// which helps while that worker is stuck in a fiber.
     injectors: Box<[Injector<Unstarted>]>,
-    /// Workers that sleep or are about to; a hint, exact when nothing moves.
+    /// The number of workers that sleep or are about to. It is exact only while no worker changes
+    /// its state.
     idle: CachePadded<AtomicUsize>,
     /// Workers that look for work, or were woken to.
     searching: CachePadded<AtomicUsize>,
-    /// `stop` was called: it wants to learn of every fiber that ends.
+    /// Set when `stop` was called. The stopping thread is then notified of every fiber that ends.
     stopping: AtomicBool,
     /// Every fiber is to be cancelled.
     cancelling: AtomicBool,
@@ -41,15 +42,16 @@ pub(crate) struct Shared {
     stopper: Spin<Option<Thread>>,
     /// The runtime's stop token. The scheduler does not know its type.
     stop_token: Box<dyn Any + Send + Sync>,
-    /// Twice the number of threads that are placing a fiber from outside, plus one when no more
-    /// may.
+    /// Twice the number of threads that are placing a fiber from outside, plus one after the
+    /// runtime has stopped accepting such fibers.
     gate: AtomicUsize,
     spawned_outside: AtomicU64,
     pub(crate) pool: Pool,
     pub(crate) lookups: Arc<Lookups>,
     /// Measures how deep stacks are used, if that was asked for.
     pub(crate) probe: Option<Probe>,
-    /// On the thread of a dedicated fiber: the runtime that the program knows.
+    /// The runtime that the program has built, if this is the private runtime of a dedicated
+    /// fiber's thread.
     pub(crate) outer: Option<SharedRef>,
 }
 
@@ -119,7 +121,7 @@ impl Shared {
     }
 
     /// # Panics
-    /// When the placement names a worker that does not exist.
+    /// Panics if the placement names a worker that does not exist.
     #[track_caller]
     pub(crate) fn check_placement(&self, placement: Placement) {
         if let Placement::On(worker) = placement {
@@ -132,7 +134,8 @@ impl Shared {
         // Acquire and Release pair with `begin_shutdown`: after it has seen the gate empty, no post
         // is in progress.
         if self.gate.fetch_add(2, Ordering::Acquire) & 1 == 0 {
-            // Before the fiber can end: `all_ended` reads ends first.
+            // The spawn is counted before the fiber can end, because `all_ended` reads the ends
+            // first.
             self.spawned_outside.fetch_add(1, Ordering::Release);
             match placement {
                 // SAFETY: the runtime's reference goes to the inbox, which is the first to get it.
@@ -201,7 +204,8 @@ impl Shared {
         self.searching.fetch_sub(1, Ordering::SeqCst);
     }
 
-    /// The caller wants to search. False: enough others do.
+    /// Counts the caller as a searcher. Returns false, and does not count it, if enough other
+    /// workers search.
     pub(crate) fn begin_search(&self) -> bool {
         if self.searching.load(Ordering::Relaxed) * 2 >= self.ports.len() {
             return false;
@@ -210,7 +214,7 @@ impl Shared {
         true
     }
 
-    /// The caller has stopped searching. True: it was the last.
+    /// Ends the caller's search. Returns whether it was the last searcher.
     pub(crate) fn end_search(&self) -> bool {
         self.searching.fetch_sub(1, Ordering::SeqCst) == 1
     }
@@ -289,7 +293,7 @@ impl Shared {
     ///
     /// Ends are read before spawns. A fiber is counted as spawned before it can end, and by its
     /// parent before the parent can end; so if the sums are equal, no fiber was alive when the
-    /// first end was read, save those spawned from outside since.
+    /// first end was read, except for those spawned from outside since.
     pub(crate) fn all_ended(&self) -> bool {
         let ended: u64 = self.ports.iter().map(|port| port.counters.ended.get()).sum();
         let spawned: u64 = self.ports.iter().map(|port| port.counters.spawned.get()).sum();

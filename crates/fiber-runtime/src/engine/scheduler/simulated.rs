@@ -69,17 +69,17 @@ pub(crate) fn has_any_run_begun() -> bool {
     NEXT_RUN.load(Ordering::Relaxed) > 0
 }
 
-/// See the module's documentation.
+/// The state of one run of a simulation.
 pub(crate) struct SimState {
     run: RunId,
     pub(crate) seed: u64,
     now: Cell<u64>,
-    /// Chooses among ready fibers. Its own sequence, so that what user code draws does not change
-    /// the schedule.
+    /// Chooses among ready fibers. It is a separate sequence, so that the numbers that user code
+    /// draws do not change the schedule.
     schedule: Random,
     random: Random,
     network: RefCell<Network>,
-    /// By [`HostId`].
+    /// The hosts, indexed by [`HostId`].
     hosts: RefCell<Vec<HostState>>,
     /// Whether the monotonic clock of any host differs from virtual time.
     has_drift: Cell<bool>,
@@ -240,7 +240,7 @@ impl SimState {
         if self.has_drift.get() { self.host(fiber.host()).clock.time_of(deadline) } else { deadline }
     }
 
-    /// Virtual nanoseconds.
+    /// Returns the virtual time in nanoseconds.
     #[inline]
     pub(crate) fn now(&self) -> u64 {
         self.now.get()
@@ -261,7 +261,7 @@ impl SimState {
         value
     }
 
-    /// A choice of the schedule.
+    /// Draws a random choice that is part of the schedule.
     pub(crate) fn flip_coin(&self) -> bool {
         self.schedule.next() & 1 == 0
     }
@@ -318,8 +318,8 @@ impl SimState {
         }
     }
 
-    /// A number below `count`, which is not zero, for a choice of the runtime's: part of the
-    /// schedule.
+    /// Returns a random number below `count`, which must not be zero. The runtime uses it for its
+    /// own choices, so it is part of the schedule.
     pub(crate) fn below(&self, count: usize) -> usize {
         self.schedule.below(count)
     }
@@ -329,7 +329,7 @@ impl SimState {
         self.urgent.borrow_mut().extend(ids);
     }
 
-    /// A fiber is about to run.
+    /// Records that a fiber is about to run.
     pub(crate) fn trace(&self, fiber: &Header) {
         self.steps.set(self.steps.get() + 1);
         self.mix(fiber.id);
@@ -405,7 +405,7 @@ impl SimState {
         worker.fire_timers(self.now());
     }
 
-    /// A fiber without a handle panicked.
+    /// Reports the panic of a fiber that has no handle.
     pub(crate) fn detached_panic(&self, fiber: &Header) {
         self.blame(fiber, "panicked, and its JoinHandle was dropped; its message is above");
     }
@@ -467,7 +467,7 @@ impl Worker {
         unsafe { self.current.get().as_ref() }.map_or(DEFAULT_HOST, Header::host)
     }
 
-    /// Nothing is ready: time passes.
+    /// Lets virtual time pass, because no fiber is ready.
     pub(crate) fn idle_simulated(&self, sim: &SimState) {
         self.read_inbox();
         if !self.ready_is_empty() || sim.has_failed() {

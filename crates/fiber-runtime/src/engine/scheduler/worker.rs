@@ -34,8 +34,8 @@ use crate::engine::stack::{StackCache, Trimmed};
 use crate::engine::timer::{TimerNode, Wheel};
 use crate::metrics::Counters;
 
-/// How long a stack is unused before its memory goes back to the kernel: as long as bursts that
-/// come again may be apart.
+/// How long a stack stays unused before its memory goes back to the kernel. Bursts that recur
+/// within this time find their stacks resident.
 const STACK_REST: Duration = Duration::from_secs(1);
 
 thread_local! {
@@ -51,9 +51,10 @@ pub(crate) struct Worker {
     /// Whether the runtime has no other worker.
     pub(super) alone: bool,
     pub(super) timers: RefCell<Wheel>,
-    /// The earliest deadline the wheel may hold; never later than the real one.
+    /// A lower bound of the earliest deadline in the timer wheel.
     pub(super) next_timer: Cell<u64>,
-    /// When to wake from sleep at the latest, for the thread that drives the worker.
+    /// The latest time at which the worker must wake from sleep, on behalf of the thread that
+    /// drives it.
     pub(super) alarm: Cell<u64>,
     pub(super) stacks: RefCell<StackCache>,
     blocks: BlockCache,
@@ -62,12 +63,12 @@ pub(crate) struct Worker {
     pub(super) alive: RefCell<Slab<NonNull<Header>>>,
     /// Resumes left until the worker looks at clock, timers, inbox and events.
     pub(super) budget: Cell<u32>,
-    /// Looks until a run is timed.
+    /// The number of looks until the next timed run.
     pub(super) sample_in: Cell<u32>,
     /// How many resumes the next budget has; adapts to how long resumes take.
     pub(super) interval: Cell<u32>,
-    /// Operations that fibers may still complete without waiting before the one that does so gives
-    /// way.
+    /// The number of operations that fibers may still complete without waiting. The fiber that
+    /// completes the last one yields.
     pub(super) operation_budget: Cell<u32>,
     pub(super) last_look: Cell<u64>,
     pub(super) last_poll: Cell<u64>,
@@ -77,7 +78,8 @@ pub(crate) struct Worker {
     pub(crate) poll_pace: PollPace,
     /// Whether this worker has cancelled its fibers because the runtime cancels.
     pub(super) has_cancelled: Cell<bool>,
-    /// Whether the thread that drives the worker ends: fibers that would start are cancelled.
+    /// Whether the thread that drives the worker is ending. Fibers that would start are then
+    /// cancelled.
     pub(crate) ending: Cell<bool>,
     ids: IdBlock,
     /// Thread-locals of libraries that code on this thread uses outside fibers.
@@ -173,7 +175,7 @@ impl Worker {
         unsafe { worker.as_ref() }.map(body)
     }
 
-    /// In a forked child: the calling thread drives no worker any more.
+    /// Makes the calling thread forget its worker, in a forked child.
     pub(crate) fn abandon() {
         CURRENT.with(|current| current.set(null()));
     }
@@ -185,14 +187,14 @@ impl Worker {
         unsafe { Self::current_fiber() }.map(|(worker, fiber)| body(worker, fiber))
     }
 
-    /// As [`Worker::with_current_fiber`], for code that suspends: a closure that suspends may end
-    /// up as a function of its own, and a frame between a wait and its caller costs more than the
-    /// switch (see `park::switch`).
+    /// Works as [`Worker::with_current_fiber`], for code that suspends: a closure that suspends may
+    /// end up as a function of its own, and a frame between a wait and its caller costs more than
+    /// the switch (see `park::switch`).
     ///
     /// # Safety
-    /// The caller drops the references before it returns to its fiber. Until then they hold across
-    /// suspensions, for a fiber does not change its worker, which outlives it, and the runtime's
-    /// reference to a fiber lasts until its end.
+    /// The caller drops the references before it returns to its fiber. Until then they stay valid
+    /// across suspensions, because a fiber does not change its worker, which outlives it, and the
+    /// runtime's reference to a fiber lasts until its end.
     #[inline(always)]
     pub(crate) unsafe fn current_fiber<'a>() -> Option<(&'a Worker, &'a Header)> {
         let worker = CURRENT.with(Cell::get);
@@ -277,7 +279,7 @@ impl Worker {
         }
     }
 
-    /// See [`recent`](crate::time::recent).
+    /// Returns the time that [`recent`](crate::time::recent) reports.
     #[inline]
     pub(crate) fn recent(&self) -> Instant {
         match self.reading.get() {
@@ -321,7 +323,7 @@ impl Worker {
                 self.shared.wake_searcher();
             }
             Placement::On(worker) if worker != self.index && self.shared.is_shut_down() => {
-                // A fiber that outlived its runtime: the other worker is gone.
+                // This fiber has outlived its runtime, and the other worker is gone.
                 self.counters().ended.add(1);
                 fiber.abandon();
             }
@@ -387,8 +389,9 @@ impl Worker {
         self.stacks.borrow().len()
     }
 
-    /// Gives some memory back that was not used of late; true: there was some, and there may be
-    /// more. If there will be some later, the worker wakes up for it.
+    /// Gives the memory of some unused stacks back to the kernel. Returns true if it has done so,
+    /// in which case there may be more. If stacks will be old enough later, the worker wakes up for
+    /// them.
     pub(super) fn trim_stacks(&self) -> bool {
         self.stacks.borrow_mut().shrink();
         match crate::engine::stack::trim(STACK_REST) {
@@ -446,12 +449,12 @@ impl Worker {
     }
 }
 
-/// Makes what the deques make when they are first used, in the process and on the calling thread:
-/// crossbeam-epoch does so under a lock of std. A fiber that spawns and waited for that lock would
-/// leave its worker in the middle of a push, and the worker would take from the same deque: what
-/// was in it would be run twice, or never.
+/// Initialises the global and thread-local state that the deques create at their first use.
+/// crossbeam-epoch does that under a lock of std. A spawning fiber that waited for this lock would
+/// leave its worker in the middle of a push. The worker would then take from the same deque, and
+/// fibers in it would run twice or never.
 fn prepare_deques() {
-    // An empty deque is asked, which looks no further once that is done.
+    // Stealing from an empty deque causes the initialisation, and does nothing else.
     let _: crossbeam_deque::Steal<()> = Deque::new_lifo().stealer().steal();
 }
 
@@ -461,7 +464,7 @@ impl Drop for Worker {
     }
 }
 
-/// See [`Worker::enter`].
+/// The guard that [`Worker::enter`] returns.
 pub(crate) struct Entered<'a> {
     worker: &'a Worker,
     _spans: spans::ThreadSpans,
@@ -476,7 +479,7 @@ impl Drop for Entered<'_> {
     }
 }
 
-/// The timer in a fiber's header, as a pointer that may be led back to the header.
+/// Returns a pointer to the timer in a fiber's header, from which the header can be recovered.
 fn timer_of(fiber: &Header) -> NonNull<TimerNode> {
     // SAFETY: the field is inside the header.
     unsafe { NonNull::from(fiber).byte_add(std::mem::offset_of!(Header, timer)).cast() }

@@ -1,7 +1,8 @@
 //! `YieldClock`: notices at a yield that the kernel has ticked, which it does every 1 to 10 ms.
 //!
-//! The coarse clock costs half as much as a yield. That shows only among fibers that do almost
-//! nothing between their yields, so there only every [`STORM_STRIDE`]th yield reads it.
+//! Reading the coarse clock costs half as much as a yield. That matters only for fibers that do
+//! almost nothing between their yields, so among those, only every [`STORM_STRIDE`]th yield reads
+//! the clock.
 //!
 //! A worker polls its sockets and timers after a number of switches that follows from earlier ones,
 //! which is too late when long runs begin. So a tick causes a poll, too. The exact clock would cost
@@ -11,13 +12,13 @@ use std::cell::Cell;
 
 use crate::engine::clock::kernel_tick;
 
-/// Runs that take less on average are a storm of switches.
+/// If runs take less than this on average, the worker is in a storm of switches.
 const STORM_RUN_NANOS: u64 = 250;
 
 /// During a storm one yield in `STORM_STRIDE` reads the clock.
 const STORM_STRIDE: u32 = 4;
 
-/// See the module's documentation.
+/// The kernel's tick at the last reading, and how often yields read it.
 #[derive(Default)]
 pub(super) struct YieldClock {
     /// The tick at the last reading.

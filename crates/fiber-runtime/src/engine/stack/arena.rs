@@ -22,7 +22,7 @@ const MAX_CHUNK: usize = 128 << 20;
 /// have. The rest of the program would abort at its next allocation otherwise.
 const SPARE_SHARE: usize = 4;
 
-/// Slots that [`carve_batch`] cuts at most.
+/// The most slots that [`carve_batch`] cuts.
 const BATCH: usize = 16;
 
 /// The unused rest of the newest chunk of a class.
@@ -140,8 +140,9 @@ fn reserve(class: u8) -> io::Result<Chunk> {
     let length = slots * slot;
     RESERVED.fetch_add(length, Ordering::Relaxed);
     // Huge pages would make one touched byte cost 2 MiB. Kernels without them answer EINVAL, which
-    // is as good. SAFETY: the range was mapped just now and is not used yet; the advice changes
-    // neither contents nor access.
+    // is fine.
+    // SAFETY: the range was mapped just now and is not used yet; the advice changes neither
+    // contents nor access.
     let _ = unsafe { sys::madvise(start, length, libc::MADV_NOHUGEPAGE) };
     Ok(Chunk { next: start, end: start + length })
 }

@@ -34,11 +34,11 @@ const TRIM: usize = if cfg!(fiber_model) { 1 } else { 16 };
 /// The stacks a worker has at hand.
 pub(crate) struct StackCache {
     free: [Vec<FiberStack>; CLASSES],
-    /// The runtime measures how deep stacks are used: all in `free` are zeroed.
+    /// Whether the runtime measures how deep stacks are used. All stacks in `free` are then zeroed.
     probed: bool,
     /// How often the worker has found no stack in the depot, up to [`LOCAL_MAX`].
     misses: usize,
-    /// Whether it gets new stacks in batches. A worker with few fibers would not use them.
+    /// Whether the worker gets new stacks in batches. A worker with few fibers would not use them.
     batches: bool,
 }
 
@@ -145,18 +145,19 @@ pub(crate) fn in_depot() -> usize {
 /// The result of [`trim`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trimmed {
-    /// Nothing: the depot is within its budget.
+    /// No stack was emptied, because the depot is within its budget.
     Nothing,
-    /// It has emptied some stacks. There may be more.
+    /// Some stacks were emptied, and there may be more.
     Some,
-    /// Nothing yet: the next stack will have rested long enough after this time.
+    /// No stack was emptied yet. The next one will have been unused for long enough after this
+    /// time.
     Later(Duration),
 }
 
 /// Empties a few stacks of the depot, those unused longest and at least for `rest`, if it holds
 /// more than its budget.
 pub(crate) fn trim(rest: Duration) -> Trimmed {
-    // Relaxed: a count, not what guards the stacks.
+    // Relaxed: the count is a hint, and does not guard the stacks.
     if WARM_BYTES.load(Ordering::Relaxed) <= RESIDENT_BUDGET {
         return Trimmed::Nothing;
     }
@@ -187,8 +188,8 @@ pub(crate) fn trim(rest: Duration) -> Trimmed {
 pub(super) fn empty(stack: &FiberStack) {
     let low = stack.guard().end;
     let length = stack.size() - stack.guard().len();
-    // SAFETY: the stack is in a cache, so nothing lives on it; it reads as zeroes from now on,
-    // which the next fiber on it cannot distinguish from what it expects: nothing.
+    // SAFETY: the stack is in a cache, so nothing lives on it. It reads as zeroes from now on, and
+    // the next fiber expects nothing of its contents.
     let _ = unsafe { sys::madvise(low, length, libc::MADV_DONTNEED) };
 }
 
@@ -200,9 +201,9 @@ struct Resting {
 
 /// Stacks that no worker has in its cache.
 struct Depot {
-    /// Possibly resident, unused longest first; counted in [`WARM_BYTES`].
+    /// The stacks that may have resident pages, longest unused first. [`WARM_BYTES`] counts them.
     warm: [VecDeque<Resting>; CLASSES],
-    /// Emptied.
+    /// The stacks whose pages have gone back to the kernel.
     cold: [Vec<FiberStack>; CLASSES],
 }
 
@@ -211,8 +212,8 @@ static DEPOT: StaticLock<Depot> = StaticLock::new(Depot {
     cold: [const { Vec::new() }; CLASSES],
 });
 
-/// Bytes of the depot's slots that are possibly resident. Added before stacks come and subtracted
-/// after they have gone: at times too much, never less than nothing.
+/// The bytes of the depot's slots that may be resident. The count rises before stacks are added,
+/// and falls after they are removed. So it may be too high for a moment, but is never negative.
 static WARM_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 impl Depot {

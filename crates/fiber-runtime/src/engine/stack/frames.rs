@@ -19,8 +19,8 @@ pub(crate) fn walk(mut look: impl FnMut(&backtrace::Frame) -> bool) {
         !is_past && look(frame)
     };
     // SAFETY: unwinding by the tables of the program is safe beside other threads on Linux. The
-    // function that is safe takes a lock, for which a fiber might park, and remembers by a
-    // thread-local that it has it.
+    // safe `trace` cannot be used: it takes a lock, for which a fiber might park, and records in a
+    // thread-local that it holds that lock.
     unsafe { backtrace::trace_unsynchronized(until_the_worker) };
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn is_called_by(wanted: impl Fn(u64) -> bool) -> bool {
     if own.contains(&from) && !unsafe { registers::any_word(from..own.end, &wanted) } {
         return false;
     }
-    // The address may be from an earlier call. Unwinding is exact.
+    // The address on the stack may be left from an earlier call, so unwinding decides.
     let mut is_called = false;
     walk(|frame| {
         is_called = wanted(frame.ip() as u64);

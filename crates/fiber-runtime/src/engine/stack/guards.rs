@@ -46,7 +46,7 @@ const MPROTECT: u8 = 2;
 static BUDGET: Spin<Budget> =
     Spin::new(Budget { limit: DEFAULT_LIMIT, others: 0, guards: 0, next_count: 0, pause_end: None });
 
-/// The share of the capacity that has no guard yet. Relaxed: it only saves the lock.
+/// The percentage of the capacity that has no guard yet. Relaxed: it only saves taking the lock.
 static UNUSED_PERCENT: AtomicU8 = AtomicU8::new(100);
 
 /// Guards the first `length` bytes of a new slot, and returns its address. Calls `new_slot` only if
@@ -57,7 +57,7 @@ static UNUSED_PERCENT: AtomicU8 = AtomicU8::new(100);
 pub(super) unsafe fn install(length: usize, new_slot: impl Fn() -> io::Result<usize>) -> io::Result<usize> {
     if are_markers() {
         let low = new_slot()?;
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         match unsafe { sys::madvise(low, length, MADV_GUARD_INSTALL) } {
             // Locked memory takes no markers. This one slot stays unused.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
@@ -68,7 +68,7 @@ pub(super) unsafe fn install(length: usize, new_slot: impl Fn() -> io::Result<us
     }
     with_budget(|budget| budget.check(0, |_| 1).map(|()| budget.guards += 1))?;
     let low = new_slot().inspect_err(|_| forget())?;
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { sys::protect_none(low, length) }.map(|()| low).map_err(|error| {
         // The rest of the program has taken the mappings since the last count.
         with_budget(|budget| {
@@ -84,7 +84,7 @@ pub(super) unsafe fn install(length: usize, new_slot: impl Fn() -> io::Result<us
 /// # Safety
 /// The ranges are mapped, and nothing uses them.
 pub(super) unsafe fn install_all(guards: &[libc::iovec]) -> bool {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     are_markers() && unsafe { sys::madvise_all(guards, MADV_GUARD_INSTALL) }
 }
 
@@ -93,7 +93,7 @@ pub(super) unsafe fn install_all(guards: &[libc::iovec]) -> bool {
 /// # Safety
 /// The range is the guard of a stack on which nothing runs again.
 pub(crate) unsafe fn remove_guard(low: usize, length: usize) {
-    // SAFETY: the caller's promise. If the call fails, the guard stays.
+    // SAFETY: the caller meets this function's conditions. If the call fails, the guard stays.
     if unsafe { sys::unprotect(low, length) }.is_ok() {
         forget();
     }

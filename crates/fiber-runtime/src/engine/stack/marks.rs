@@ -2,12 +2,13 @@
 //!
 //! A stack of a runtime with the probe on is all zeroes when a fiber starts on it. So the lowest
 //! word that is not zero says how deep it was used, whatever the fiber did in between: nothing has
-//! to be counted while it runs. When the fiber ends its stack is looked at and zeroed again as far
+//! to be counted while it runs. When the fiber ends its stack is inspected and zeroed again as far
 //! as it was used.
 //!
-//! Looking reads the whole unused part of a stack, about a microsecond for each 16 KiB. A word that
-//! was used and is zero at the lowest end is missed, so marks may be short by the zeroes of one
-//! frame; and a frame that was reserved and not written counts as far as it was written.
+//! An inspection reads the whole unused part of a stack, which takes about a microsecond for each
+//! 16 KiB. Used words at the lowest end that are zero are missed, so a mark may be short by the
+//! zeroes of one frame. A frame that was reserved but only partly written counts as far as it was
+//! written.
 
 use std::collections::HashMap;
 
@@ -15,9 +16,9 @@ use super::{FiberStack, cache};
 use crate::engine::fiber::header::Header;
 use crate::spin::Spin;
 
-/// Names that are distinguished; the fibers of further ones are put together.
+/// The most names that are told apart. The fibers of further names share one row.
 const MAX_NAMES: usize = 1024;
-/// The names of those, and of fibers without a name.
+/// The name of the row for further names, and that of the row for fibers without a name.
 const OTHERS: &str = "(others)";
 const UNNAMED: &str = "(unnamed)";
 /// A stack that was used deeper than this is given back to the kernel rather than written full of
@@ -75,8 +76,8 @@ impl Probe {
 
 /// Bytes between the lowest word that is not zero and `to`, of the memory from `from` on.
 pub(crate) fn used_between(from: usize, to: usize) -> usize {
-    // SAFETY: callers pass the ends of a mapped stack that no fiber runs on at the moment.
-    // Volatile: it is not for the compiler to know what is there.
+    // SAFETY: callers pass the ends of a mapped stack that no fiber runs on at the moment. The read
+    // is volatile, so that the compiler assumes nothing about the contents.
     let is_zero = |&address: &usize| unsafe { (address as *const u64).read_volatile() } == 0;
     let lowest = (from..to).step_by(size_of::<u64>()).find(|address| !is_zero(address));
     lowest.map_or(0, |lowest| to - lowest)

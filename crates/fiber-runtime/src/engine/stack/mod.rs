@@ -16,9 +16,9 @@
 //!
 //! rustc touches every page of a large frame in turn, so for Rust one page is enough. C compilers
 //! do so only on request, and a frame that is larger than the guard reaches over it, into the
-//! neighbour's stack. What calls C wants a large stack, and a large stack has a guard of 17 pages,
-//! more than C frames commonly have. Small stacks are for millions of fibers, and keep one page:
-//! each page of a guard costs eight bytes of page table.
+//! neighbour's stack. A fiber that calls C should have a large stack, and a large stack has a guard
+//! of 17 pages, more than C frames commonly have. Small stacks are for millions of fibers, and keep
+//! one page: each page of a guard costs eight bytes of page table.
 //!
 //! Slots are cut from large reserved mappings ([`arena`]); nothing is committed until it is
 //! touched. [`guards`] installs the guard, within the kernel's [`limits`], and [`shortage`] reports
@@ -54,7 +54,7 @@ pub(crate) const CLASSES: usize = 13;
 pub(crate) const MAX_STACK: usize = MIN_STACK << (CLASSES - 1);
 /// Bytes at the low end of a small stack's slot that fault when touched.
 pub(crate) const GUARD: usize = 4096;
-/// As [`GUARD`], for large stacks. An odd number of pages, too.
+/// Works as [`GUARD`], for large stacks. An odd number of pages, too.
 pub(crate) const LARGE_GUARD: usize = 17 * 4096;
 /// The smallest stack with a large guard.
 const LARGE_STACK: usize = 256 * 1024;
@@ -89,8 +89,9 @@ pub(crate) const fn slot_size(class: u8) -> usize {
 /// One guarded stack. It is a value without a destructor: it comes from a [`StackCache`] and goes
 /// back to one.
 ///
-/// One word, so that what a switch reads of a fiber fits one cache line: the address of the top, on
-/// a cache line, and in its low bits the class. The slot ends at the next page boundary.
+/// The value is one word, so that all that a switch reads of a fiber fits into one cache line. The
+/// word is the address of the stack's top, which is aligned to a cache line, with the class in its
+/// low bits. The slot ends at the next page boundary.
 ///
 /// # Invariants
 /// `[low, low + slot_size(class))` is a slot of the arena with its guard (`guard_size(class)`

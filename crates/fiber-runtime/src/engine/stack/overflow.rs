@@ -48,7 +48,7 @@ pub(crate) fn install() {
 /// large: the one that std gives its threads is barely as large as the processor's state that the
 /// kernel puts there.
 pub(crate) struct AlternateStack {
-    /// Where ours is mapped, and the stack before it.
+    /// The address of this crate's alternate stack, and the stack that it has replaced.
     installed: Option<(usize, libc::stack_t)>,
 }
 
@@ -222,7 +222,8 @@ fn chain(signal: i32, info: *mut libc::siginfo_t, context: *mut libc::c_void) {
                 function(signal);
             }
             _ => {
-                // The default action, by faulting again on return.
+                // The default action is restored. It takes effect when the instruction faults again
+                // after the return.
                 let mut default: libc::sigaction = std::mem::zeroed();
                 default.sa_sigaction = libc::SIG_DFL;
                 libc::sigaction(signal, &default, std::ptr::null_mut());

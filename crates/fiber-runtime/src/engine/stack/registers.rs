@@ -28,8 +28,8 @@ pub(crate) fn frames_of(fiber: &Header) -> std::ops::Range<u64> {
 ///
 /// corosensei pushes frame pointer, one more register and the address to go on at, and keeps the
 /// resulting stack pointer in the `Coroutine`, in a private field. The coroutine holds two pointers
-/// into its stack, this one and the one it began with, and the stack has grown downwards since: it
-/// is the lower one.
+/// into its stack, this one and the one it began with, and the stack has grown downwards since: so
+/// the stack pointer is the lower of the two.
 ///
 /// ```text
 ///   frame of `suspend`'s caller
@@ -68,7 +68,7 @@ pub(crate) unsafe fn of_suspended(fiber: &Header) -> Option<Registers> {
 /// The registers of a suspended fiber: unknown on this processor.
 ///
 /// # Safety
-/// None.
+/// There is no condition, because the function reads nothing.
 #[cfg(not(target_arch = "x86_64"))]
 pub(crate) unsafe fn of_suspended(_fiber: &Header) -> Option<Registers> {
     None
@@ -80,7 +80,7 @@ pub(crate) unsafe fn of_suspended(_fiber: &Header) -> Option<Registers> {
 /// `context` is what the kernel passed to the handler as its third argument.
 #[cfg(target_arch = "x86_64")]
 pub(crate) unsafe fn of_interrupted(context: *const libc::c_void) -> Option<Registers> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let registers = unsafe { &(*context.cast::<libc::ucontext_t>()).uc_mcontext.gregs };
     let register = |at: i32| registers[at as usize] as u64;
     Some(Registers { ip: register(libc::REG_RIP), sp: register(libc::REG_RSP), bp: register(libc::REG_RBP) })
@@ -89,7 +89,7 @@ pub(crate) unsafe fn of_interrupted(context: *const libc::c_void) -> Option<Regi
 /// The registers of an interrupted thread: unknown on this processor.
 ///
 /// # Safety
-/// None.
+/// There is no condition, because the function reads nothing.
 #[cfg(not(target_arch = "x86_64"))]
 pub(crate) unsafe fn of_interrupted(_context: *const libc::c_void) -> Option<Registers> {
     None
@@ -100,7 +100,7 @@ pub(crate) unsafe fn of_interrupted(_context: *const libc::c_void) -> Option<Reg
 pub(crate) fn is_on_stack(fiber: &Header, address: usize) -> bool {
     use crate::engine::fiber::header::Phase;
 
-    /// See [`of_suspended`].
+    /// The bytes that a switch pushes onto the stack. [`of_suspended`] describes them.
     const SAVED_BYTES: u64 = 24;
 
     if !matches!(fiber.phase.get(), Phase::Parked | Phase::Ready) {
@@ -124,7 +124,7 @@ pub(crate) unsafe fn any_word(place: std::ops::Range<u64>, wanted: impl Fn(u64) 
     let mut from = place.start;
     while from + 8 <= place.end {
         let count = piece.len().min((place.end - from) as usize / 8);
-        // SAFETY: the caller's promise, and the piece has room.
+        // SAFETY: the caller meets this function's conditions, and the piece has room.
         unsafe { copy_words(from, piece.as_mut_ptr(), count) };
         if piece[..count].iter().any(|&word| wanted(word)) {
             return true;
@@ -134,21 +134,22 @@ pub(crate) unsafe fn any_word(place: std::ops::Range<u64>, wanted: impl Fn(u64) 
     false
 }
 
-/// Copies `count` words, whatever the compiler thinks of the memory, and unknown to sanitizers,
-/// which take parts of a stack for out of bounds.
+/// Copies `count` words in a way that the compiler and the sanitizers do not see. Sanitizers would
+/// report parts of a stack as out of bounds.
 ///
 /// # Safety
 /// `count` words at `from` are mapped and no other thread writes them; `to` has room for as many;
 /// they do not overlap.
 pub(crate) unsafe fn copy_words(from: u64, to: *mut u64, count: usize) {
     #[cfg(target_arch = "x86_64")]
-    // SAFETY: the caller's promise. The direction flag is clear, as the calling convention has it.
+    // SAFETY: the caller meets this function's conditions. The direction flag is clear, as the
+    // calling convention has it.
     unsafe {
         std::arch::asm!("rep movsq", inout("rsi") from => _, inout("rdi") to => _, inout("rcx") count => _,
             options(nostack, preserves_flags));
     }
     #[cfg(not(target_arch = "x86_64"))]
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         std::ptr::copy_nonoverlapping(from as *const u64, to, count);
     }

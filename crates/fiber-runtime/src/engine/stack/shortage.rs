@@ -1,4 +1,5 @@
-//! Reports that stacks have run out. Nobody may ever join a fiber that has got none.
+//! Reports that stacks have run out. The fiber that got none may never be joined, so its error
+//! alone could go unnoticed.
 
 use std::fmt::Display;
 use std::time::{Duration, Instant};

@@ -112,8 +112,8 @@ fn stacks_of_a_burst_rest_before_they_are_emptied() {
     let class = class_of(MAX_STACK);
     let stacks: Vec<FiberStack> = (0..500).map(|_| cache.take(class).unwrap()).collect();
     stacks.into_iter().for_each(|stack| cache.give(stack));
-    // More than the budget lies in the depot, and none of it for an hour. (Nothing, if a worker
-    // that ends has just emptied it.)
+    // The depot is over its budget, but no stack has rested for an hour. The result is `Nothing` if
+    // a worker that ends has just emptied the depot.
     let trimmed = trim(std::time::Duration::from_secs(3600));
     assert_ne!(trimmed, Trimmed::Some);
 }

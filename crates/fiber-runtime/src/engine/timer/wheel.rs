@@ -1,4 +1,4 @@
-//! The wheel.
+//! The hierarchical wheel that holds the timers of a worker.
 //!
 //! Time is counted in ticks of 1.024 us since the worker's clock began. A deadline is kept on the
 //! level at which its tick first differs, six bits at a time, from the current tick:
@@ -9,9 +9,9 @@
 //! ```
 //!
 //! Hence every timer of a lower level is due before every timer of a higher one, and the earliest
-//! is found by two bit scans. When time reaches a slot of a higher level its timers are dealt to
-//! lower levels, at most once per level in a timer's life. Each slot remembers a lower bound of its
-//! deadlines, so that a worker sleeps until the deadline and does not wake just to deal.
+//! is found by two bit scans. When time reaches a slot of a higher level its timers move to lower
+//! levels, at most once per level in a timer's life. Each slot remembers a lower bound of its
+//! deadlines, so that a worker sleeps until the deadline and does not wake just to move timers.
 //!
 //! A timer never fires early, and late by at most one tick beyond what the sleep itself adds.
 
@@ -69,7 +69,7 @@ struct List {
 
 const EMPTY: List = List { first: std::ptr::null(), bound: u64::MAX };
 
-/// See the module's documentation.
+/// The levels of a timer wheel, with a list of timers in each slot.
 ///
 /// # Invariants
 /// Every armed node's tick is greater than `now`; on level `l` it agrees with `now` in all bits
@@ -112,8 +112,8 @@ impl Wheel {
         self.now = self.now.max((now_nanos >> TICK_SHIFT).min(LAST_TICK));
     }
 
-    /// Arms `node` for `deadline` and returns when it will fire: the deadline, rounded up to a
-    /// tick. `None`, and nothing happens, when that is not after the last `advance`.
+    /// Arms `node` for `deadline`, and returns when it will fire, which is the deadline rounded up
+    /// to a tick. If that is not after the last `advance`, does nothing and returns `None`.
     ///
     /// # Safety
     /// The node stays where it is and alive until it fires or is disarmed, and is used by this
@@ -138,7 +138,7 @@ impl Wheel {
     /// Disarms `node`; does nothing if it is not armed.
     ///
     /// # Safety
-    /// If the node is armed, then in this wheel.
+    /// If the node is armed, it is armed in this wheel.
     #[inline]
     pub(crate) unsafe fn disarm(&mut self, node: &TimerNode) {
         if node.is_armed() {
@@ -200,10 +200,10 @@ impl Wheel {
     }
 
     /// # Safety
-    /// As for [`Wheel::arm`].
+    /// The conditions of [`Wheel::arm`] apply.
     #[inline]
     unsafe fn link(&mut self, node: NonNull<TimerNode>) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         let timer = unsafe { node.as_ref() };
         let tick = timer.tick.get();
         debug_assert!(tick > self.now, "tick {tick} is not after {}", self.now);

@@ -32,7 +32,7 @@ const LOOK: Duration = Duration::from_secs(1);
 /// cancellation does not end the wait, because callers do not expect that.
 ///
 /// # Safety
-/// As for libc's `pthread_cond_wait`; the calling fiber may yield.
+/// The conditions of libc's `pthread_cond_wait` hold, and the calling fiber may yield.
 unsafe fn wait(
     condition: *mut pthread_cond_t,
     mutex: *mut pthread_mutex_t,
@@ -42,7 +42,7 @@ unsafe fn wait(
     let end = deadline.map_or(look, |deadline| deadline.min(look));
     let mut released = 0;
     let release = || {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         released = unsafe { libc::pthread_mutex_unlock(mutex) };
         released == 0
     };
@@ -55,50 +55,53 @@ unsafe fn wait(
     if released != 0 {
         return released;
     }
-    // A fiber of this worker may hold it, so the thread must not block.
+    // A fiber of this worker may hold the mutex, so the thread must not block.
     let locked = poll("pthread_mutex_lock", || {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         Some(unsafe { libc::pthread_mutex_trylock(mutex) }).filter(|&error| error != libc::EBUSY)
     });
     match locked {
         Ok(0) if ended == Ended::TimedOut && deadline == Some(end) => libc::ETIMEDOUT,
         Ok(error) => error,
-        // SAFETY: the caller's promise. Nothing ends the polling early behind the shield.
+        // SAFETY: the caller meets this function's conditions. Nothing ends the polling early
+        // behind the shield.
         Err(_) => unsafe { libc::pthread_mutex_lock(mutex) },
     }
 }
 
-/// The time at which a wait ends. C code gives it by a clock that the condition variable knows, but
-/// which cannot be asked for: a time of the monotonic clock counts from the start of the machine.
+/// Returns the time at which a wait ends. `time` is on the clock of the condition variable, and
+/// there is no way to ask which clock that is. So its size decides, because the monotonic clock
+/// counts from the start of the machine.
 ///
 /// # Safety
 /// `time` points to a timespec.
 unsafe fn deadline(time: *const timespec) -> Option<Instant> {
-    /// In 2001, and after 31 years without a restart.
+    /// Times from here on are taken as dates. As a date this is in 2001, and the monotonic clock
+    /// would need 31 years without a restart to reach it.
     const FIRST_REAL_TIME: libc::time_t = 1_000_000_000;
 
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let is_real_time = unsafe { (*time).tv_sec } >= FIRST_REAL_TIME;
     let clock = if is_real_time { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { deadline_by(clock, time) }
 }
 
 /// # Safety
 /// `time` points to a timespec.
 unsafe fn deadline_by(clock: clockid_t, limit: *const timespec) -> Option<Instant> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { time::deadline(clock, libc::TIMER_ABSTIME, limit) }
 }
 
 /// Takes one from a semaphore, as soon as there is one. Returns 0, or -1 and sets `errno`.
 ///
 /// # Safety
-/// As for libc's `sem_wait`; the calling fiber may yield.
+/// The conditions of libc's `sem_wait` apply; the calling fiber may yield.
 unsafe fn take(semaphore: *mut sem_t, deadline: Option<Instant>) -> c_int {
     let before = errno::get();
     let taken = poll("sem_wait", || {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         if unsafe { libc::sem_trywait(semaphore) } == 0 {
             return Some(0);
         }
@@ -120,7 +123,8 @@ unsafe fn take(semaphore: *mut sem_t, deadline: Option<Instant>) -> c_int {
     }
 }
 
-/// Repeats `attempt` behind a shield, until it gives an error number or zero.
+/// Repeats `attempt` until it returns an error number or zero. The fiber is shielded from
+/// cancellation meanwhile.
 fn poll(label: &'static str, attempt: impl FnMut() -> Option<c_int>) -> Result<c_int, Stop> {
     foreign::wait(label, foreign::Kind::Event, None, || shielded(|| backoff::until(attempt)))
 }

@@ -38,15 +38,15 @@ macro_rules! libc_call {
         static SYMBOL: LibcSymbol = $symbol;
 
         match SYMBOL.address() {
-            // SAFETY: libc's function of that name has this type, and the caller's promise is its
-            // condition.
+            // SAFETY: libc's function of that name has this type, and the caller meets its
+            // conditions.
             Some(address) => unsafe { std::mem::transmute::<*const c_void, $type>(address)($($argument),*) },
             None => $missing,
         }
     }};
 }
 
-/// The result of a function of semaphores that libc does not have.
+/// Returns the result for a semaphore function that this libc lacks.
 fn no_semaphore() -> c_int {
     errno::set(libc::ENOSYS);
     -1
@@ -62,20 +62,20 @@ fn may_yield() -> bool {
 }
 
 /// # Safety
-/// As for libc's `pthread_cond_wait`.
+/// The conditions of libc's `pthread_cond_wait` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pthread_cond_wait(condition: *mut pthread_cond_t, mutex: *mut pthread_mutex_t) -> c_int {
     type Wait = unsafe extern "C" fn(*mut pthread_cond_t, *mut pthread_mutex_t) -> c_int;
 
     if may_yield() {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { condition::wait(condition, mutex, None) };
     }
     libc_call!(LibcSymbol::versioned(c"pthread_cond_wait", VERSION), Wait, (condition, mutex), libc::ENOSYS)
 }
 
 /// # Safety
-/// As for libc's `pthread_cond_timedwait`.
+/// The conditions of libc's `pthread_cond_timedwait` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pthread_cond_timedwait(
     condition: *mut pthread_cond_t,
@@ -85,10 +85,10 @@ unsafe extern "C" fn pthread_cond_timedwait(
     type Wait = unsafe extern "C" fn(*mut pthread_cond_t, *mut pthread_mutex_t, *const timespec) -> c_int;
 
     if may_yield()
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         && let Some(deadline) = unsafe { condition::deadline(until) }
     {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { condition::wait(condition, mutex, Some(deadline)) };
     }
     libc_call!(
@@ -100,7 +100,7 @@ unsafe extern "C" fn pthread_cond_timedwait(
 }
 
 /// # Safety
-/// As for libc's `pthread_cond_clockwait`.
+/// The conditions of libc's `pthread_cond_clockwait` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pthread_cond_clockwait(
     condition: *mut pthread_cond_t,
@@ -112,10 +112,10 @@ unsafe extern "C" fn pthread_cond_clockwait(
         unsafe extern "C" fn(*mut pthread_cond_t, *mut pthread_mutex_t, clockid_t, *const timespec) -> c_int;
 
     if may_yield()
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         && let Some(deadline) = unsafe { condition::deadline_by(clock, until) }
     {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { condition::wait(condition, mutex, Some(deadline)) };
     }
     libc_call!(
@@ -127,7 +127,7 @@ unsafe extern "C" fn pthread_cond_clockwait(
 }
 
 /// # Safety
-/// As for libc's `pthread_cond_signal`.
+/// The conditions of libc's `pthread_cond_signal` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pthread_cond_signal(condition: *mut pthread_cond_t) -> c_int {
     type Signal = unsafe extern "C" fn(*mut pthread_cond_t) -> c_int;
@@ -137,7 +137,7 @@ unsafe extern "C" fn pthread_cond_signal(condition: *mut pthread_cond_t) -> c_in
 }
 
 /// # Safety
-/// As for libc's `pthread_cond_broadcast`.
+/// The conditions of libc's `pthread_cond_broadcast` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pthread_cond_broadcast(condition: *mut pthread_cond_t) -> c_int {
     type Signal = unsafe extern "C" fn(*mut pthread_cond_t) -> c_int;
@@ -147,45 +147,45 @@ unsafe extern "C" fn pthread_cond_broadcast(condition: *mut pthread_cond_t) -> c
 }
 
 /// # Safety
-/// As for libc's `sem_wait`.
+/// The conditions of libc's `sem_wait` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn sem_wait(semaphore: *mut sem_t) -> c_int {
     type Wait = unsafe extern "C" fn(*mut sem_t) -> c_int;
 
     if may_yield() {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { condition::take(semaphore, None) };
     }
     libc_call!(LibcSymbol::new(c"sem_wait"), Wait, (semaphore), no_semaphore())
 }
 
 /// # Safety
-/// As for libc's `sem_timedwait`.
+/// The conditions of libc's `sem_timedwait` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn sem_timedwait(semaphore: *mut sem_t, until: *const timespec) -> c_int {
     type Wait = unsafe extern "C" fn(*mut sem_t, *const timespec) -> c_int;
 
     if may_yield()
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         && let Some(deadline) = unsafe { condition::deadline_by(libc::CLOCK_REALTIME, until) }
     {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { condition::take(semaphore, Some(deadline)) };
     }
     libc_call!(LibcSymbol::new(c"sem_timedwait"), Wait, (semaphore, until), no_semaphore())
 }
 
 /// # Safety
-/// As for libc's `sem_clockwait`.
+/// The conditions of libc's `sem_clockwait` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn sem_clockwait(semaphore: *mut sem_t, clock: clockid_t, until: *const timespec) -> c_int {
     type Wait = unsafe extern "C" fn(*mut sem_t, clockid_t, *const timespec) -> c_int;
 
     if may_yield()
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         && let Some(deadline) = unsafe { condition::deadline_by(clock, until) }
     {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { condition::take(semaphore, Some(deadline)) };
     }
     libc_call!(LibcSymbol::new(c"sem_clockwait"), Wait, (semaphore, clock, until), no_semaphore())

@@ -1,7 +1,7 @@
 //! The calls that end the process. In a simulated fiber they end only its host.
 //!
-//! This holds also where the hooks are switched off: the status 0 would let a failing test pass.
-//! Without the feature `sim`, only `exit` is defined.
+//! This holds also where the hooks are switched off, because the status 0 would let a failing test
+//! pass. Without the feature `sim`, only `exit` is defined.
 
 mod of_std;
 
@@ -27,23 +27,23 @@ pub(crate) const SYMBOLS: &[Symbol] = &[Symbol::new("exit", exit as *const ())];
 pub(super) const SIMULATED: &[*const ()] = &[_exit as _, _Exit as _, quick_exit as _, abort as _, pause as _];
 
 /// # Safety
-/// As for libc's `exit`.
+/// The conditions of libc's `exit` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn exit(status: c_int) -> ! {
     static EXIT: LibcSymbol = LibcSymbol::new(c"exit");
 
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { end_program(&EXIT, simulate("exit", status)) }
 }
 
 /// # Safety
-/// As for libc's `quick_exit`.
+/// The conditions of libc's `quick_exit` apply.
 #[cfg(feature = "sim")]
 #[unsafe(no_mangle)]
 unsafe extern "C" fn quick_exit(status: c_int) -> ! {
     static EXIT: LibcSymbol = LibcSymbol::versioned(c"quick_exit", c"GLIBC_2.24");
 
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { end_program(&EXIT, simulate("quick_exit", status)) }
 }
 
@@ -130,11 +130,12 @@ fn exit_in_fiber(call: &str) {
 unsafe fn end_program(function: &LibcSymbol, status: c_int) -> ! {
     thread_end::begin_exit();
     let Some(address) = function.address() else { sys::exit_at_once(status) };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { std::mem::transmute::<*const c_void, unsafe extern "C" fn(c_int) -> !>(address)(status) }
 }
 
-/// Whether a signal has interrupted the calling `fiber`. Its handler acts for the real process.
+/// Whether a signal has interrupted the calling `fiber`. A call in a signal handler acts on the
+/// real process, and not on the simulated host.
 fn is_in_signal_handler(fiber: &Header) -> bool {
     /// The addresses of the fiber's stack, and the result.
     type Search = (Range<u64>, bool);
@@ -164,7 +165,7 @@ fn is_in_signal_handler(fiber: &Header) -> bool {
         return true;
     }
     let mut search: Search = (registers::frames_of(fiber), false);
-    // SAFETY: the function fits, and the search lives through the call.
+    // SAFETY: the callback has the expected signature, and the search lives through the call.
     unsafe { _Unwind_Backtrace(look, (&raw mut search).cast()) };
     search.1
 }

@@ -58,7 +58,7 @@ fn find(mark: usize) -> Option<usize> {
     const WORD: usize = size_of::<usize>();
 
     let mut data: Vec<Range<usize>> = Vec::new();
-    // SAFETY: the function fits, and the vector outlives the call.
+    // SAFETY: the callback has the expected signature, and the vector outlives the call.
     unsafe { libc::dl_iterate_phdr(Some(add_data_of_std), (&raw mut data).cast()) };
     let words =
         data.iter().flat_map(|it| (it.start.next_multiple_of(WORD)..it.end / WORD * WORD).step_by(WORD));
@@ -71,7 +71,7 @@ fn find(mark: usize) -> Option<usize> {
 }
 
 /// # Safety
-/// For `dl_iterate_phdr`, with a vector of ranges.
+/// The callback of `dl_iterate_phdr`. Its last argument points to a vector of ranges.
 unsafe extern "C" fn add_data_of_std(info: *mut libc::dl_phdr_info, _: usize, data: *mut c_void) -> c_int {
     // SAFETY: libc calls this with an object's description and our own pointer, both valid during
     // the call.
@@ -79,7 +79,7 @@ unsafe extern "C" fn add_data_of_std(info: *mut libc::dl_phdr_info, _: usize, da
     if info.dlpi_phdr.is_null() {
         return 0;
     }
-    // SAFETY: libc's promise about the object's headers.
+    // SAFETY: libc guarantees that the object has this many headers at this address.
     let headers = unsafe { slice::from_raw_parts(info.dlpi_phdr, info.dlpi_phnum.into()) };
     let segments = |flag| {
         headers.iter().filter(move |it| it.p_type == libc::PT_LOAD && it.p_flags & flag != 0).map(|it| {

@@ -11,8 +11,7 @@
 //!             queue of word B: first - last
 //! ```
 //!
-//! A waiter and a waker must not miss each other. Neither asks the other; each writes and then
-//! reads:
+//! A waiter and a waker must not miss each other. So each first writes and then reads:
 //!
 //! ```text
 //!   waiter, under the bucket's lock               waker
@@ -22,10 +21,10 @@
 //!   else waiters -= 1, release                    else lock; wake the first in line
 //! ```
 //!
-//! One of the two fences is first. If the waker's is, the waiter sees the new word and does not
-//! wait. If the waiter's is, the waker sees the count and takes the lock: it finds the node there,
-//! or the waiter comes later, and then the lock shows it the new word. The kernel does the same for
-//! threads. Without waiters, the waker's share is a fence and a load.
+//! One of the two fences comes first. If the waker's does, the waiter sees the new word and does
+//! not wait. If the waiter's does, the waker sees the count and takes the lock. It then finds the
+//! node there, or the waiter takes the lock later and sees the new word. The kernel does the same
+//! for threads. Without waiters, a wake costs a fence and a load.
 //!
 //! [`crate::sync::wait`] shows how a wait ends.
 //!
@@ -39,10 +38,11 @@ use crate::primitive::{AtomicBool, AtomicU32, Ordering, fence};
 use crate::spin::Spin;
 use crate::sync::wait::{self, WaitList, Wakeup};
 
-/// Fibers of other workers that are woken in one critical section, at most: their handles are kept
-/// until its end.
+/// The most fibers of other workers that are woken in one critical section. Their handles are kept
+/// until that section ends.
 const HANDLES: usize = 8;
-/// Fibers that are woken in one critical section, at most. More take several.
+/// The most fibers that are woken in one critical section. A wake of more fibers takes several
+/// sections.
 const BATCH: usize = 64;
 /// While fibers wait and no thread was found waiting, one wake in `PROBE` asks for threads first
 /// anyway.
@@ -67,12 +67,12 @@ pub(crate) struct Found {
     pub(crate) neighbour: bool,
 }
 
-/// See the module's documentation.
+/// The queues of the fibers that wait for the words of one hash value.
 pub(crate) struct Bucket {
     /// The number of waiters that are queued or about to be. Written under the lock.
     waiters: AtomicU32,
-    /// Whether the last question to the kernel found a thread: then threads and fibers take turns.
-    /// A hint.
+    /// Whether the last wake in the kernel found a thread. Threads and fibers then take turns. This
+    /// is only a hint.
     threads_wait: AtomicBool,
     lines: Spin<Lines>,
 }
@@ -82,7 +82,7 @@ pub(crate) struct Bucket {
 /// are touched under the bucket's lock only.
 struct Lines {
     first: *const Node,
-    /// Waiters that ever came: their order.
+    /// The number of waiters that have ever arrived, which gives each its place in the order.
     arrivals: u64,
     wakes: u32,
 }
@@ -97,7 +97,8 @@ type Node = wait::Node<Place>;
 struct Place {
     word: usize,
     arrival: u64,
-    /// In the first waiter for a word: the last one, and the neighbouring queues.
+    /// The last waiter for this word, and the neighbouring queues. Only the first waiter for a word
+    /// has these links.
     last: *const Node,
     line_before: *const Node,
     line_after: *const Node,
@@ -107,7 +108,7 @@ struct Place {
 type Handles = [Option<Waiter>; HANDLES];
 
 impl Bucket {
-    /// There is no waiter.
+    /// Returns an empty bucket.
     #[cfg(not(fiber_model))]
     pub(crate) const fn new() -> Self {
         Bucket {
@@ -117,7 +118,7 @@ impl Bucket {
         }
     }
 
-    /// There is no waiter. (What a model is made of cannot be made in a constant.)
+    /// Returns an empty bucket. The atomics of a model cannot be created in a `const fn`.
     #[cfg(fiber_model)]
     pub(crate) fn new() -> Self {
         Bucket {
@@ -132,11 +133,11 @@ impl Bucket {
     /// # Safety
     /// There is no other thread yet.
     pub(crate) unsafe fn forget(&self) {
-        // What is untouched stays shared with the parent.
+        // An empty bucket is not written, so that its page stays shared with the parent.
         if self.waiters.load(Ordering::Relaxed) != 0 || self.lines.is_locked() {
             self.waiters.store(0, Ordering::Relaxed);
-            // SAFETY: the caller's promise; the caller is not in the critical section, which does
-            // not fork.
+            // SAFETY: the caller meets this function's conditions; the caller is not in the
+            // critical section, which does not fork.
             unsafe { self.lines.renew(Lines { first: ptr::null(), arrivals: 0, wakes: 0 }) };
         }
     }
@@ -144,7 +145,8 @@ impl Bucket {
     /// Parks the calling fiber until `word` is woken, if it is `expected`. Neither cancellation nor
     /// the deadline of a scope ends it: the caller would wait again at once.
     ///
-    /// Inlined, as everything between a fiber's call and the switch: see `park::switch`.
+    /// This is inlined, like all code between a fiber's call and the switch. `park::switch`
+    /// explains why.
     #[inline(always)]
     pub(crate) fn wait(&self, word: &AtomicU32, expected: u32, deadline: Option<Instant>) -> Ended {
         let node = new_node(ptr::from_ref(word).addr());
@@ -156,9 +158,9 @@ impl Bucket {
         self.wait_in_line(&node, deadline)
     }
 
-    /// As [`Bucket::wait`], for a condition variable: the caller holds the lock that guards its
-    /// condition, and `release` unlocks it once no wake can be missed. There is no wait if that
-    /// fails (false).
+    /// Works as [`Bucket::wait`], for a condition variable. The caller holds the lock that guards
+    /// its condition, and `release` unlocks it once no wake can be missed. If `release` returns
+    /// false, there is no wait.
     #[cfg(not(fiber_model))]
     pub(crate) fn wait_after(
         &self,
@@ -194,8 +196,8 @@ impl Bucket {
     unsafe fn enter(&self, node: &Node, must_wait: impl FnOnce() -> bool) -> bool {
         let sleeper = Sleeper::current();
         self.lines.lock(|lines| {
-            // Relaxed, and not one operation: writers hold the lock, and the fence orders it for
-            // wakers.
+            // A relaxed load and store suffice, because writers hold the lock, and the fence orders
+            // the store for wakers.
             let waiters = self.waiters.load(Ordering::Relaxed);
             self.waiters.store(waiters + 1, Ordering::Relaxed);
             // Pairs with the fence in `wake`: see the picture above.
@@ -204,7 +206,7 @@ impl Bucket {
                 self.waiters.store(waiters, Ordering::Relaxed);
                 return false;
             }
-            // SAFETY: the caller's promise; the lock is held.
+            // SAFETY: the caller meets this function's conditions; the lock is held.
             unsafe {
                 (*node.slot.get()).sleeper = Some(sleeper);
                 lines.link(node);
@@ -213,15 +215,14 @@ impl Bucket {
         })
     }
 
-    /// A waiter was unlinked. The lock is held.
+    /// Counts a waiter that was unlinked. The caller holds the lock.
     #[inline(always)]
     fn count_down(&self) {
         // Relaxed: as in `enter`. A waker that reads the old number looks in vain.
         self.waiters.store(self.waiters.load(Ordering::Relaxed) - 1, Ordering::Relaxed);
     }
 
-    /// The deadline of a waiter has passed: takes it out of its line, or finds that it was woken
-    /// first (true).
+    /// Unlinks a waiter whose deadline has passed. Returns true if the waiter had been woken first.
     #[cold]
     fn leave(&self, node: &Node) -> bool {
         self.lines.lock(|lines| {
@@ -236,9 +237,9 @@ impl Bucket {
         })
     }
 
-    /// Wakes up to `count` waiters for the word at address `word`: fibers here, and threads by
-    /// `kernel`, which gets a count and says how many it woke, or its error. The word has been
-    /// changed before.
+    /// Wakes up to `count` waiters for the word at address `word`, which the caller has already
+    /// changed. Fibers are woken here, and threads by `kernel`, which gets a count and returns how
+    /// many it woke, or its error.
     #[inline]
     pub(crate) fn wake(&self, word: usize, count: u32, kernel: impl Fn(u32) -> isize) -> Found {
         // Pairs with the fence in `enter`: see the picture above.
@@ -275,7 +276,7 @@ impl Bucket {
             asked = Some(self.ask(left, &kernel));
         }
         match asked {
-            // An error is of interest if nothing else came of the call.
+            // The kernel's error is reported only if no waiter was woken.
             Some(error @ ..0) if found.result == 0 => found.result = error,
             Some(woken) => found.result += woken.max(0),
             None => {}
@@ -291,9 +292,9 @@ impl Bucket {
         woken
     }
 
-    /// Whether this wake asks for threads before fibers: every other one while threads wait, so
-    /// that neither kind keeps the other from being woken; else sometimes, to see whether one
-    /// does.
+    /// Whether this wake tries threads before fibers. While threads wait, every other wake does, so
+    /// that neither kind starves. Otherwise an occasional wake does, to notice a thread that has
+    /// begun to wait.
     fn is_threads_turn(&self, lines: &mut Lines, word: usize) -> bool {
         lines.wakes = lines.wakes.wrapping_add(1);
         let every = if self.threads_wait.load(Ordering::Relaxed) { 2 } else { PROBE };
@@ -355,7 +356,7 @@ impl Lines {
             place.arrival = self.arrivals;
             place.word
         };
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         self.change(word, |line| unsafe { line.link(node, false) });
     }
 
@@ -364,7 +365,7 @@ impl Lines {
     unsafe fn unlink(&mut self, node: &Node) {
         // SAFETY: what is linked is alive, and the borrow stands for the lock.
         let word = unsafe { place_of(node) }.word;
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         self.change(word, |line| unsafe { line.unlink(node) });
     }
 
@@ -383,7 +384,7 @@ impl Lines {
     #[inline(always)]
     fn change<R>(&mut self, word: usize, body: impl FnOnce(&mut WaitList<Place>) -> R) -> R {
         let first = self.line(word);
-        // Read now: a waiter that `body` notifies may be gone afterwards.
+        // These links are read now, because a waiter that `body` notifies may be gone afterwards.
         let (last, before, after) = if first.is_null() {
             (ptr::null(), ptr::null(), self.first)
         } else {
@@ -430,7 +431,7 @@ impl Lines {
 /// The node is alive, the lock of its bucket is held, and there is no other reference to its place.
 #[inline(always)]
 unsafe fn place_of<'a>(node: *const Node) -> &'a mut Place {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { &mut (*(*node).slot.get()).payload }
 }
 

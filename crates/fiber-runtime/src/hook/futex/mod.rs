@@ -57,8 +57,8 @@ use crate::hook::time;
 use crate::net::op::Stop;
 use crate::sys;
 
-/// Buckets. Words whose addresses fall into the same one share its lock; more buckets make that
-/// rarer, and take a cache line or two each.
+/// The number of buckets. Words whose addresses fall into the same bucket share its lock. More
+/// buckets make that rarer, and each takes a cache line or two.
 const BUCKETS: usize = 256;
 
 static TABLE: [CachePadded<Bucket>; BUCKETS] = [const { CachePadded::new(Bucket::new()) }; BUCKETS];
@@ -72,14 +72,14 @@ fn bucket_of(word: usize) -> &'static Bucket {
     &TABLE[(product >> (u64::BITS - BUCKETS.ilog2())) as usize]
 }
 
-/// In a forked child: its copies of the waiters are of fibers that it does not have. A wake must
-/// not be spent on them.
+/// Drops all waiters in a forked child. They are copies of fibers that the child does not have, and
+/// must not use up a wake.
 ///
 /// # Safety
 /// There is no other thread yet.
 pub(crate) unsafe fn forget() {
     for bucket in &TABLE {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { bucket.forget() };
     }
 }
@@ -97,21 +97,22 @@ pub(crate) unsafe fn call(word: usize, op: usize, value: usize, d: usize, e: usi
     const WAKE: c_int = libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG;
     const ANY: u32 = libc::FUTEX_BITSET_MATCH_ANY as u32;
 
-    // What is written to registers by halves is read by halves.
+    // The caller passes a 32-bit value, so the upper half of the register is undefined and is cut
+    // off.
     let op = op as c_int;
     match op {
         WAKE => {
             let kernel = |count: u32| {
-                // SAFETY: the caller's promise: a wake touches no memory.
+                // SAFETY: the caller meets this function's conditions: a wake touches no memory.
                 unsafe { sys::syscall6(libc::SYS_futex, word, op as usize, count as usize, 0, 0, 0) }
             };
-            // The kernel wakes one also when asked for none.
+            // The kernel wakes one waiter even for a count of zero, so this does, too.
             wake(word, (value as c_int).max(1) as u32, kernel)
         }
         WAIT | WAIT_REALTIME if f as u32 == ANY && is_word(word) => {
             let clock = if op == WAIT { libc::CLOCK_MONOTONIC } else { libc::CLOCK_REALTIME };
             let deadline = d as *const timespec;
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller meets this function's conditions.
             unsafe { wait(Futex { word, op, expected: value as u32, clock, deadline }) }
         }
         WAIT_FOR
@@ -120,20 +121,21 @@ pub(crate) unsafe fn call(word: usize, op: usize, value: usize, d: usize, e: usi
                     == Some(true) =>
         {
             let clock = libc::CLOCK_MONOTONIC;
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller meets this function's conditions.
             let end = unsafe { (d as *const timespec).as_ref() }.map(|limit| end_of(limit, clock));
             let deadline = end.as_ref().map_or(std::ptr::null(), std::ptr::from_ref);
             let futex = Futex { word, op: WAIT, expected: value as u32, clock, deadline };
-            // SAFETY: the caller's promise, and the deadline lives through the call.
+            // SAFETY: the caller meets this function's conditions, and the deadline lives through
+            // the call.
             unsafe { if waits_for_a_queue() { plain(futex.wait_in_slices()) } else { wait(futex) } }
         }
         WAIT_FOR | WAIT_SHARED | WAIT | WAIT_REALTIME => {
             report::note(By::Futex);
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller meets this function's conditions.
             plain(unsafe { sys::syscall6(libc::SYS_futex, word, op as usize, value, d, e, f) })
         }
         _ => {
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller meets this function's conditions.
             let result = unsafe { sys::syscall6(libc::SYS_futex, word, op as usize, value, d, e, f) };
             let fibers = if result < 0 { 0 } else { wake_as_well(word, op, value as u32, d as u32, e) };
             plain(result + fibers)
@@ -141,9 +143,9 @@ pub(crate) unsafe fn call(word: usize, op: usize, value: usize, d: usize, e: usi
     }
 }
 
-/// The kernel has done what `op` asks for: woken threads, or made them wait for another word. Wakes
-/// all fibers that it may have meant, which look at their conditions again, and returns their
-/// number.
+/// Wakes all fibers that `op` may have meant, and returns their number. The kernel has already
+/// carried `op` out for threads, by waking them or by moving them to another word. The woken fibers
+/// check their conditions again.
 fn wake_as_well(word: usize, op: c_int, count: u32, more: u32, other: usize) -> isize {
     const PRIVATE: c_int = libc::FUTEX_PRIVATE_FLAG;
     const WAKE_BITSET: c_int = libc::FUTEX_WAKE_BITSET | PRIVATE;
@@ -160,13 +162,14 @@ fn wake_as_well(word: usize, op: c_int, count: u32, more: u32, other: usize) -> 
     }
 }
 
-/// Whether it is the address of a word. The kernel has errors for what is not.
+/// Whether `address` can be that of a futex word. For other addresses, the kernel returns the
+/// error.
 fn is_word(address: usize) -> bool {
     address != 0 && address.is_multiple_of(align_of::<u32>())
 }
 
-/// When a duration that begins now ends. What is no duration ends at no time, for which the kernel
-/// has an error.
+/// Returns when a duration that begins now ends. An invalid duration gives an invalid time, which
+/// the kernel refuses.
 fn end_of(limit: &timespec, clock: libc::clockid_t) -> timespec {
     const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
@@ -177,14 +180,14 @@ fn end_of(limit: &timespec, clock: libc::clockid_t) -> timespec {
 }
 
 /// # Safety
-/// As for the system call.
+/// The conditions of the system call apply.
 #[inline(always)]
 unsafe fn wait(futex: Futex) -> isize {
     Probe::Futex.arrived();
     match Worker::with_current(|worker| worker.sim().is_some()) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         None => return plain(unsafe { leaked::watch(&futex, |futex| futex.wait_until(futex.deadline)) }),
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         Some(true) => return unsafe { simulated::wait(&futex) },
         Some(false) => {}
     }
@@ -194,42 +197,42 @@ unsafe fn wait(futex: Futex) -> isize {
             if may_park()
                 && let Some(parking) = Parking::begin()
             {
-                // SAFETY: the caller's promise.
+                // SAFETY: the caller meets this function's conditions.
                 return unsafe { wait_as_parked_thread(&futex, parking) };
             }
             report::note(By::Park);
         }
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { futex.wait_until(futex.deadline) });
     }
     if !may_park() {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { futex.wait_in_slices() });
     }
     if sys::is_thread_local(futex.word) && !thread_locals::is_queue_node(futex.word) {
         report::note(By::Futex);
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { futex.wait_until(futex.deadline) });
     }
     if rayon::is_waiting() {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { futex.wait_in_slices() });
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { wait_in_bucket(&futex) }
 }
 
 /// Parks the calling fiber, which may park.
 ///
 /// # Safety
-/// As for the system call.
+/// The conditions of the system call apply.
 #[inline(always)]
 unsafe fn wait_in_bucket(futex: &Futex) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let deadline = match unsafe { deadline_of(futex) } {
         Ok(deadline) => deadline,
-        // The kernel has an error for what is no time.
-        // SAFETY: the caller's promise.
+        // The time is invalid, so the kernel returns the error.
+        // SAFETY: the caller meets this function's conditions.
         Err(()) => return plain(unsafe { futex.wait_until(futex.deadline) }),
     };
     let errno = Errno::save();
@@ -251,27 +254,27 @@ unsafe fn wait_in_bucket(futex: &Futex) -> isize {
 /// When the wait ends at the latest.
 ///
 /// # Safety
-/// As for the system call.
+/// The conditions of the system call apply.
 #[inline(always)]
 unsafe fn deadline_of(futex: &Futex) -> Result<Option<Instant>, ()> {
     if futex.deadline.is_null() {
         return Ok(None);
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let deadline = unsafe { time::deadline(futex.clock, libc::TIMER_ABSTIME, futex.deadline) };
     deadline.map(Some).ok_or(())
 }
 
-/// Waits as `std::thread::park` does, in a fiber that has a handle of the thread for itself.
-/// Returns without a wake-up when it is time to look at the condition again: `park` may.
+/// Waits as `std::thread::park` does, in a fiber that has its own handle of the thread. Returns
+/// without a wake-up when it is time to check the condition again, which `park` is allowed to do.
 ///
 /// # Safety
-/// As for the system call.
+/// The conditions of the system call apply.
 unsafe fn wait_as_parked_thread(futex: &Futex, parking: Parking) -> isize {
     const NOTIFIED: u32 = 1;
 
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let deadline = unsafe { deadline_of(futex) }.ok().flatten();
     // SAFETY: the word is in the fiber's handle, and `park` changes it atomically.
     let word = unsafe { AtomicU32::from_ptr(futex.word as *mut u32) };
@@ -285,7 +288,8 @@ unsafe fn wait_as_parked_thread(futex: &Futex, parking: Parking) -> isize {
             if is_last {
                 Err(Stop::TimedOut)
             } else {
-                // Else `park` would wait again. Acquire and release, as for `unpark`.
+                // The word is marked as notified, because `park` would otherwise wait again. The
+                // orderings are those of `unpark`.
                 let _ = word.compare_exchange(parker::PARKED, NOTIFIED, Ordering::AcqRel, Ordering::Relaxed);
                 parking.end_without_wake();
                 Ok(0)
@@ -308,8 +312,8 @@ fn may_park() -> bool {
         && !thread_locals::thread_owns_a_lock()
 }
 
-/// Waits for a [`signal`] to `address`, for a caller that holds the lock of a condition until
-/// `release`, which says whether it has unlocked it. In a fiber that may yield.
+/// Waits for a [`signal`] to `address`. The caller holds the lock of a condition, which `release`
+/// unlocks, returning whether it has succeeded. Only a fiber that may yield calls this.
 #[cfg(not(target_feature = "crt-static"))]
 pub(super) fn wait_for_signal(address: usize, release: impl FnOnce() -> bool, deadline: Instant) -> Ended {
     bucket_of(address).wait_after(address, release, Some(deadline))

@@ -1,9 +1,9 @@
 //! The word of `std::thread::park`, for which two fibers of a thread must not wait.
 //!
-//! Each handle of a thread has one, and `park` assumes that one at a time waits for it: it takes
-//! one from the word, 0 becoming [`PARKED`], and waits while it is `PARKED`. Suppose a fiber that
-//! is in there parked as if it waited for a lock, and that another fiber of the thread called
-//! `park` with the same handle:
+//! Each handle of a thread has one, and `park` assumes a single waiter for it: `park` decrements
+//! the word, so that 0 becomes [`PARKED`], and waits while it is `PARKED`. Suppose that a fiber
+//! inside `park` were suspended as if it waited for a lock, and that another fiber of the thread
+//! called `park` with the same handle:
 //!
 //! ```text
 //!   fiber A              fiber B, same thread                     word
@@ -24,13 +24,13 @@
 //! `std::thread::scope` and crossbeam-channel wait by `park`.
 //!
 //! # Which word it is
-//! It is in the thread's handle, if that is known. Otherwise: the wait looks like any other, but
-//! for the value that is expected, and a lock may have that, too. So when a thread that drives a
-//! worker first waits for that value, it is made to park once with a time-out of zero, and the word
-//! for which it then waits is noted. That works inside of `park` as well: the first attempt finds
-//! the word `PARKED - 1` and gives up without waiting, which leaves it 0, and the second one waits.
-//! An `unpark` that comes meanwhile may be taken by one of the attempts; therefore one is made up
-//! for: the next `park` of the thread returns without a reason, as it may.
+//! The word is in the thread's handle, if that handle is known. Otherwise the wait looks like any
+//! other except for its expected value, and a lock may expect that value, too. So when a thread
+//! that drives a worker first waits for that value, it is made to park once with a timeout of zero,
+//! and the word for which it then waits is noted. That also works inside `park`: the first attempt
+//! finds the word at `PARKED - 1` and gives up without waiting, which leaves it at 0, and the
+//! second attempt waits. One of the attempts may consume an `unpark` that arrives meanwhile. To
+//! make up for that, the thread's next `park` returns spuriously, as it is allowed to.
 //!
 //! A library with a `std` of its own (a `cdylib` that was loaded) has parkers of its own, which are
 //! not known here.
@@ -50,7 +50,7 @@ const ATTEMPTS: usize = 100;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Parker {
     Unknown,
-    /// The thread is made to park.
+    /// The thread is being made to park, to find its word.
     Sought,
     At(usize),
 }
@@ -62,9 +62,9 @@ thread_local! {
 /// Why a thread waits for a word while it is [`PARKED`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reason {
-    /// It parks.
+    /// The thread is in `std::thread::park`.
     Parks,
-    /// It is made to park, to see for which word.
+    /// The thread is being made to park, to find the word for which it waits.
     Sought,
     /// The word is that of a lock.
     Lock,
@@ -92,7 +92,8 @@ fn seek() -> Option<usize> {
     let errno = Errno::save();
     PARKER.set(Parker::Sought);
     for _ in 0..ATTEMPTS {
-        // Arrives in `reason`, and waits until a time that has passed.
+        // This call reaches `reason`, which notes the word. The timeout is zero, so it does not
+        // block.
         std::thread::park_timeout(Duration::ZERO);
         if PARKER.get() != Parker::Sought {
             break;

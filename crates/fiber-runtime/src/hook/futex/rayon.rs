@@ -21,7 +21,7 @@
 //!
 //! A thread of the pool that drives a worker sleeps in the same functions, and so do its fibers.
 //!
-//! A program without symbols does not show its functions. There these waits park.
+//! A program without symbols cannot recognise these functions, so its fibers park in these waits.
 
 use crate::engine::fiber::thread_locals::{rayon_search_functions, rayon_sleep_functions};
 use crate::engine::stack::frames;
@@ -40,7 +40,8 @@ pub(in crate::hook) fn yields(hook: *const ()) -> bool {
         return false;
     }
     let yield_now = std::thread::yield_now as *const ();
-    // The caller of the hook, or of std's function if that has called it.
+    // The search finds the caller of the hook. If std's function has called the hook, it finds the
+    // caller of that function.
     let (mut is_caller, mut caller) = (false, 0);
     frames::walk(|frame| {
         let function = frame.symbol_address().cast_const().cast::<()>();

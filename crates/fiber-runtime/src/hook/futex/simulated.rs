@@ -4,11 +4,13 @@
 //! But a simulated program also meets locks of the process around it: that of standard output, of a
 //! `tracing` subscriber, of a `LazyLock` that another test initialises. If the fiber parked for
 //! those, what runs next would depend on what other threads do, and a seed would no longer decide a
-//! run. For them it waits as a thread does: the simulation stands still, and knows nothing of it.
+//! run. So for those locks the fiber blocks its thread, and the simulation stands still without
+//! noticing the wait.
 //!
-//! The owner of a lock cannot be seen. But threads outside release it soon, and a suspended fiber
-//! does not. So the first wait for a word gives others time, and when that was in vain, the word is
-//! one of the simulation, and its next waits park at once.
+//! The owner of a lock cannot be seen. But a thread outside the simulation releases its lock soon,
+//! and a suspended fiber does not. So the first wait for a word blocks briefly, to give other
+//! threads time. If that does not help, the word belongs to the simulation, and later waits for it
+//! park at once.
 
 use std::cell::Cell;
 
@@ -26,11 +28,11 @@ use crate::hook::outcome::plain;
 use crate::hook::report::{self, By};
 use crate::sys;
 
-/// How long threads outside hold a lock that a simulated fiber wants, at most. Longer, and the run
-/// of a seed may change.
+/// The longest time for which threads outside the simulation are assumed to hold a lock. If they
+/// hold it for longer, the run of a seed may change.
 const TIMEOUT_NANOS: i64 = 20_000_000;
-/// Words that are remembered as those of the simulation. Others cost the
-/// time-out again.
+/// The number of words that are remembered as belonging to the simulation. A wait for any other
+/// word costs the timeout again.
 const REMEMBERED: usize = 32;
 
 thread_local! {
@@ -52,12 +54,12 @@ pub(super) fn parks_threads(sim: &SimState) -> bool {
 /// Waits for a futex on the thread of a simulation. Returns what libc's callers expect.
 ///
 /// # Safety
-/// As for the system call.
+/// The conditions of the system call apply.
 #[cold]
 #[inline(never)]
 pub(super) unsafe fn wait(futex: &Futex) -> isize {
     let reason = if futex.expected == parker::PARKED { parker::reason(futex.word) } else { Reason::Lock };
-    // SAFETY: the caller's promise is the condition of each call.
+    // SAFETY: the caller meets the conditions of each call.
     unsafe {
         if !may_suspend(futex, reason) {
             return plain(block_thread(futex));
@@ -99,10 +101,10 @@ fn may_suspend(futex: &Futex, reason: Reason) -> bool {
 /// Waits while no other fiber runs.
 ///
 /// # Safety
-/// As for the system call.
+/// The conditions of the system call apply.
 unsafe fn block_thread(futex: &Futex) -> isize {
     let is_virtual = SimState::with_current(|_, sim| sim.std_level >= StdLevel::System) == Some(true);
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     match unsafe { super::deadline_of(futex) } {
         // The kernel does not know the clock of this deadline.
         Ok(Some(deadline)) if is_virtual && is_cooperative() => {
@@ -110,7 +112,7 @@ unsafe fn block_thread(futex: &Futex) -> isize {
             let _ = no_yield(|| block::sleep_until(deadline));
             -(libc::ETIMEDOUT as isize)
         }
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         _ => unsafe { super::leaked::watch(futex, |futex| futex.wait_in_slices()) },
     }
 }
@@ -128,13 +130,13 @@ pub(crate) fn queue_of(address: usize) -> Queue {
 /// Waits a little for a word that may be a lock of other threads. `None`: the fiber is to park.
 ///
 /// # Safety
-/// As for the system call.
+/// The conditions of the system call apply.
 unsafe fn wait_for_outsiders(futex: &Futex) -> Option<isize> {
     if !is_lock(futex.expected) || INSIDE.get().contains(&futex.word) {
         return None;
     }
     let end = disabled(|| after(TIMEOUT_NANOS, futex.clock));
-    // SAFETY: the caller's promise, and the deadline lives through the call.
+    // SAFETY: the caller meets this function's conditions, and the deadline lives through the call.
     let result = unsafe { futex.wait_until(&raw const end) };
     if result != -(libc::ETIMEDOUT as isize) {
         return Some(result);
@@ -148,8 +150,8 @@ unsafe fn wait_for_outsiders(futex: &Futex) -> Option<isize> {
 }
 
 /// Whether the value is one for which locks of `std` wait: a `Mutex` that others wait for, a `Once`
-/// that runs, an `RwLock` with its bits for waiters. Condition variables count from 0, and belong
-/// to their waiters.
+/// that runs, an `RwLock` with its bits for waiters. Condition variables count from 0, and are not
+/// treated as locks.
 pub(super) fn is_lock(expected: u32) -> bool {
     const MUTEX: u32 = 2;
     const ONCE: u32 = 1 | 4;

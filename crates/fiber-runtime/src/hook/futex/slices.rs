@@ -25,7 +25,7 @@ use crate::sys;
 /// The first slice. It is the delay of a wake that reached the wrong waiter. That happens only if
 /// two fibers of a worker wait for the same lock, and one of them must not yield.
 const FIRST_SLICE_NANOS: i64 = 1_000_000;
-/// The longest: a worker that waits long looks a hundred times a second.
+/// The longest slice. A worker in a long wait checks the word a hundred times a second.
 const LAST_SLICE_NANOS: i64 = 10_000_000;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
@@ -42,31 +42,32 @@ pub(super) struct Futex {
 }
 
 impl Futex {
-    /// One system call.
+    /// Waits with a single system call.
     ///
     /// # Safety
     /// The word may be read, and the deadline is null or points to one.
     pub(super) unsafe fn wait_until(&self, deadline: *const timespec) -> isize {
         let (op, expected) = (self.op as usize, self.expected as usize);
         let any = libc::FUTEX_BITSET_MATCH_ANY as usize;
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { sys::syscall6(libc::SYS_futex, self.word, op, expected, deadline.addr(), 0, any) }
     }
 
-    /// As the system call, in slices.
+    /// Waits as the system call does, but in slices.
     ///
     /// # Safety
-    /// As for [`Futex::wait_until`].
+    /// The conditions of [`Futex::wait_until`] apply.
     #[cold]
     pub(super) unsafe fn wait_in_slices(&self) -> isize {
         let mut slice = FIRST_SLICE_NANOS;
         loop {
             let end = disabled(|| after(slice, self.clock));
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller meets this function's conditions.
             let is_last = unsafe { self.deadline.as_ref() }
                 .is_some_and(|deadline| (deadline.tv_sec, deadline.tv_nsec) <= (end.tv_sec, end.tv_nsec));
             let until = if is_last { self.deadline } else { &raw const end };
-            // SAFETY: the caller's promise, and the end of the slice outlives the call.
+            // SAFETY: the caller meets this function's conditions, and the end of the slice
+            // outlives the call.
             let result = unsafe { self.wait_until(until) };
             if is_last || result != -(libc::ETIMEDOUT as isize) {
                 return result;

@@ -16,14 +16,14 @@ use crate::hook::symbols::Symbol;
 /// The libc functions that this file defines.
 pub(crate) const SYMBOLS: &[Symbol] = &[Symbol::new("syscall", syscall as *const ())];
 
-/// Variadic for its callers; a function with variable arguments cannot be written in stable Rust.
-/// On x86-64 and aarch64 Linux integers and pointers are passed in the same places either way: six
-/// registers and the stack, or seven registers. What the caller has not passed is read all the
-/// same, as libc's own definition does, and handed on to a kernel that does not look at it. A
-/// 32-bit argument leaves the upper half of its place undefined.
+/// libc's `syscall` is variadic, and stable Rust cannot define such a function. On x86-64 and
+/// aarch64 Linux integers and pointers are passed in the same places either way: six registers and
+/// the stack, or seven registers. What the caller has not passed is read all the same, as libc's
+/// own definition does, and handed on to a kernel that does not look at it. A 32-bit argument
+/// leaves the upper half of its place undefined.
 ///
 /// # Safety
-/// As for libc's `syscall`: what the arguments must be follows from the number.
+/// The conditions of libc's `syscall` apply: what the arguments must be follows from the number.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn syscall(
     number: c_long,
@@ -36,17 +36,18 @@ unsafe extern "C" fn syscall(
 ) -> c_long {
     #[cfg(feature = "sim-std")]
     if number == libc::SYS_getrandom {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe {
             simulated::random::getrandom(std::ptr::with_exposed_provenance_mut(a), b, c as c_uint) as c_long
         };
     }
     if number == libc::SYS_futex {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { futex::call(a, b, c, d, e, f) } as c_long;
     }
-    // What is known of a descriptor changes in the same way as by the functions of these names.
-    // SAFETY: the caller's promise is the condition of each.
+    // These system calls go through the hooks of the same names, which update the runtime's records
+    // of the descriptor.
+    // SAFETY: the caller meets the conditions of each.
     let outcome = unsafe {
         match number {
             libc::SYS_close => descriptor::close(a as c_int),

@@ -1,15 +1,17 @@
-//! `EDEADLK` of record locks, for fibers.
+//! Detects deadlocks of record locks for fibers, as the kernel does with `EDEADLK` for threads.
 //!
 //! When a thread waits for a record lock of another process, the kernel looks whether that process
 //! waits for a lock of this one, and refuses the wait if so. A fiber asks again and again instead
 //! ([`crate::hook::backoff`]), and the kernel sees no wait. So the fiber does what the kernel does:
-//! it follows the waits that `/proc/locks` lists, from the process in its way.
+//! it follows the waits that `/proc/locks` lists, beginning at the process that holds the wanted
+//! lock.
 //!
 //! ```text
 //!   1: POSIX  ADVISORY  WRITE 100 fe:00:42 0 0        process 100 has the lock
 //!   1: -> POSIX  ADVISORY  WRITE 200 fe:00:42 0 0     process 200 waits for it
 //! ```
-//! A process that waits in a fiber as well is not in the list.
+//! The list lacks a process that also waits in a fiber, so a deadlock with such a process is not
+//! found.
 
 use std::os::fd::RawFd;
 

@@ -1,6 +1,6 @@
 //! Locks on files, of `flock`, `lockf` and `fcntl`: tried, and tried again with back-off
-//! ([`crate::hook::backoff`]), because the kernel does not report when one is released. Fibers are
-//! not given it in their order.
+//! ([`crate::hook::backoff`]), because the kernel does not report when one is released. Waiting
+//! fibers do not get a lock in their order of arrival.
 //!
 //! Locks of `lockf` and `F_SETLK` belong to the process: two fibers of one process never exclude
 //! each other by them, just as two threads do not.
@@ -30,9 +30,9 @@ pub(crate) fn flock_raw(fd: RawFd, operation: c_int) -> isize {
 /// `fcntl` as the kernel does it, for the process or for the caller's simulated host.
 ///
 /// # Safety
-/// As for libc's `fcntl`.
+/// The conditions of libc's `fcntl` apply.
 pub(crate) unsafe fn fcntl_raw(fd: RawFd, command: c_int, argument: usize) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { locks::fcntl(fd, command, argument).unwrap_or_else(|| sys::fcntl_raw(fd, command, argument)) }
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn flock(fd: RawFd, operation: c_int) -> Result<usize, Stop> {
 /// # Safety
 /// `lock` is what the kernel expects of these commands.
 pub(crate) unsafe fn set_and_wait(fd: RawFd, command: c_int, lock: usize) -> Result<usize, Stop> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let call = |command| unsafe { fcntl_raw(fd, command, lock) };
     if !backoff::may_yield() {
         return op::check(call(command));
@@ -58,14 +58,16 @@ pub(crate) unsafe fn set_and_wait(fd: RawFd, command: c_int, lock: usize) -> Res
     let at_once = if command == libc::F_SETLKW { libc::F_SETLK } else { libc::F_OFD_SETLK };
     let mut next_look = time::now() + LOOK_FOR_DEADLOCK;
     backoff::until(|| match op::check(call(at_once)) {
-        // One or the other, says POSIX.
+        // POSIX allows either error for a lock that another process holds.
         Err(Stop::Errno(libc::EAGAIN | libc::EACCES)) => {
-            // Locks of an open file have no owner that could wait.
+            // Only the locks of a process can deadlock. A lock of an open file has no owner that
+            // could wait.
             if command != libc::F_SETLKW || time::now() < next_look {
                 return None;
             }
             next_look = time::now() + LOOK_FOR_DEADLOCK;
-            // SAFETY: the caller's promise; the kernel has just read the lock from there.
+            // SAFETY: the caller meets this function's conditions; the kernel has just read the
+            // lock from there.
             let wanted = unsafe { std::ptr::with_exposed_provenance::<libc::flock>(lock).read_unaligned() };
             is_deadlock(fd, &wanted).then_some(Err(Stop::Errno(libc::EDEADLK)))
         }

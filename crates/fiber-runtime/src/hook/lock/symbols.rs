@@ -16,7 +16,7 @@ pub(crate) const SYMBOLS: &[Symbol] = &[
 ];
 
 /// # Safety
-/// As for libc's `flock`.
+/// The conditions of libc's `flock` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn flock(fd: c_int, operation: c_int) -> c_int {
     if !in_fiber(Probe::Other) {
@@ -27,7 +27,7 @@ unsafe extern "C" fn flock(fd: c_int, operation: c_int) -> c_int {
 }
 
 /// # Safety
-/// As for libc's `lockf`.
+/// The conditions of libc's `lockf` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn lockf(fd: c_int, command: c_int, length: off_t) -> c_int {
     let errno = Errno::save();
@@ -36,9 +36,9 @@ unsafe extern "C" fn lockf(fd: c_int, command: c_int, length: off_t) -> c_int {
 }
 
 /// # Safety
-/// As for libc's `lockf64`.
+/// The conditions of libc's `lockf64` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn lockf64(fd: c_int, command: c_int, length: off_t) -> c_int {
-    // SAFETY: the caller's promise. Offsets have 64 bits either way.
+    // SAFETY: the caller meets this function's conditions. Offsets have 64 bits either way.
     unsafe { lockf(fd, command, length) }
 }

@@ -1,7 +1,7 @@
-//! Names and addresses. The resolver of libc waits for the name server in calls within libc, which
-//! are not hooked. So it runs on a thread of the blocking pool while the fiber parks. (Look-ups do
-//! not wait for each other or for a fiber, so they cannot block the pool for ever: compare
-//! [`crate::hook::backoff`].)
+//! Hooks the lookups of names and addresses. The resolver of libc waits for the name server in
+//! calls within libc, which are not hooked. So it runs on a thread of the blocking pool while the
+//! fiber parks. (Look-ups do not wait for each other or for a fiber, so they cannot block the pool
+//! for ever: compare [`crate::hook::backoff`].)
 //!
 //! The resolver has no system call of its own to make instead, so libc's functions are called
 //! ([`crate::hook::libc_symbol`]). In a program that is linked statically the symbols are not
@@ -21,11 +21,11 @@ use crate::hook::libc_symbol::LibcSymbol;
 use crate::net::{self, op::Stop};
 use crate::sys::errno;
 
-/// `getaddrinfo`.
+/// The type of `getaddrinfo`.
 pub(crate) type Find =
     unsafe extern "C" fn(*const c_char, *const c_char, *const addrinfo, *mut *mut addrinfo) -> c_int;
 
-/// `getnameinfo`.
+/// The type of `getnameinfo`.
 pub(crate) type Name = unsafe extern "C" fn(
     *const sockaddr,
     socklen_t,
@@ -54,21 +54,22 @@ pub(crate) fn name() -> Option<Name> {
 /// Whether a lookup takes no time: there is no name, or it is an address.
 ///
 /// # Safety
-/// As for libc's `getaddrinfo`.
+/// The conditions of libc's `getaddrinfo` apply.
 pub(crate) unsafe fn is_numeric(node: *const c_char, hints: *const addrinfo) -> bool {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let hints = unsafe { hints.as_ref() };
     if node.is_null() || hints.is_some_and(|hints| hints.ai_flags & libc::AI_NUMERICHOST != 0) {
         return true;
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let Ok(node) = (unsafe { CStr::from_ptr(node) }).to_str() else { return false };
-    // An address of version 6 may name its interface.
+    // An IPv6 address may name its interface.
     let version_6 = node.split_once('%').map_or(node, |(address, _)| address);
     node.parse::<Ipv4Addr>().is_ok() || version_6.parse::<Ipv6Addr>().is_ok()
 }
 
-/// A call of the resolver with arguments of its own: the fiber may be gone when the answer comes.
+/// A call of the resolver that owns its arguments, because the fiber may be gone when the answer
+/// comes.
 trait Question: Send + 'static {
     /// What the caller gets besides the result.
     type Answer: Send + 'static;
@@ -111,7 +112,7 @@ struct FindAddresses {
     hints: Option<Hints>,
 }
 
-/// The fields of the hints that count; the others are null.
+/// The fields of the hints that the resolver reads. The other fields are null.
 #[derive(Clone, Copy)]
 struct Hints {
     flags: c_int,
@@ -152,7 +153,7 @@ impl Question for FindAddresses {
         // SAFETY: strings and hints live through the call, and there is a place for what is found.
         let result = unsafe { (self.find)(self.node.as_ptr(), service, hints, &raw mut found.0) };
         if result != 0 {
-            // It is not defined then.
+            // After an error, the pointer is undefined.
             found.0 = ptr::null_mut();
         }
         (result, found)
@@ -162,7 +163,7 @@ impl Question for FindAddresses {
 /// `getaddrinfo`, in a fiber.
 ///
 /// # Safety
-/// As for libc's `getaddrinfo`; `node` is not null.
+/// The conditions of libc's `getaddrinfo` apply; `node` is not null.
 pub(crate) unsafe fn find_addresses(
     find: Find,
     (node, service): (*const c_char, *const c_char),
@@ -170,10 +171,10 @@ pub(crate) unsafe fn find_addresses(
     found: *mut *mut addrinfo,
 ) -> c_int {
     if !backoff::may_yield() {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { find(node, service, hints, found) };
     }
-    // SAFETY: the caller's promise: strings, and hints or null.
+    // SAFETY: the caller meets this function's conditions: strings, and hints or null.
     let question = unsafe {
         FindAddresses {
             find,
@@ -189,7 +190,8 @@ pub(crate) unsafe fn find_addresses(
     };
     let (result, mut answer) = ask_elsewhere(question);
     if let (0, Some(answer)) = (result, &mut answer) {
-        // SAFETY: the caller's promise. The list is the caller's from now on.
+        // SAFETY: the caller meets this function's conditions. The list is the caller's from now
+        // on.
         unsafe { *found = std::mem::replace(&mut answer.0, ptr::null_mut()) };
     }
     result
@@ -231,7 +233,7 @@ impl Question for FindName {
 /// `getnameinfo`, in a fiber.
 ///
 /// # Safety
-/// As for libc's `getnameinfo`; `host` is not null.
+/// The conditions of libc's `getnameinfo` apply; `host` is not null.
 pub(crate) unsafe fn find_name(
     name: Name,
     (address, length): (*const sockaddr, socklen_t),
@@ -239,11 +241,11 @@ pub(crate) unsafe fn find_name(
     (service, service_length): (*mut c_char, socklen_t),
     flags: c_int,
 ) -> c_int {
-    /// No name is longer.
+    /// No host name is longer than this.
     const LONGEST: usize = 4096;
 
     if !backoff::may_yield() || length as usize > size_of::<sockaddr_storage>() {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { name(address, length, host, host_length, service, service_length, flags) };
     }
     // SAFETY: an address of zeros is valid.

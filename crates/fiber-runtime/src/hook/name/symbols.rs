@@ -1,4 +1,4 @@
-//! The resolver.
+//! Defines the hooks of the resolver.
 
 use libc::{addrinfo, c_char, c_int, sockaddr, socklen_t};
 
@@ -16,7 +16,7 @@ pub(crate) const SYMBOLS: &[Symbol] = &[
 ];
 
 /// # Safety
-/// As for libc's `getaddrinfo`.
+/// The conditions of libc's `getaddrinfo` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getaddrinfo(
     node: *const c_char,
@@ -25,7 +25,7 @@ unsafe extern "C" fn getaddrinfo(
     found: *mut *mut addrinfo,
 ) -> c_int {
     let Some(find) = name::find() else { return libc::EAI_FAIL };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         if !in_fiber(Probe::Other) || name::is_numeric(node, hints) {
             return find(node, service, hints, found);
@@ -40,7 +40,7 @@ unsafe extern "C" fn getaddrinfo(
 }
 
 /// # Safety
-/// As for libc's `getnameinfo`.
+/// The conditions of libc's `getnameinfo` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getnameinfo(
     address: *const sockaddr,
@@ -55,7 +55,7 @@ unsafe extern "C" fn getnameinfo(
     // A simulation has no reverse lookup.
     #[cfg(feature = "sim-std")]
     let flags = if simulated::is_active() { flags | libc::NI_NUMERICHOST } else { flags };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         if !in_fiber(Probe::Other) || host.is_null() || flags & libc::NI_NUMERICHOST != 0 {
             return name(address, length, host, host_length, service, service_length, flags);

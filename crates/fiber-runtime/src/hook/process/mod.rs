@@ -17,43 +17,43 @@ use crate::hook::socket;
 use crate::net::op::{self, Stop};
 use crate::sys;
 
-/// `wait4`, plainly.
+/// Makes the plain system call `wait4`.
 ///
 /// # Safety
-/// As for libc's `wait4`.
+/// The conditions of libc's `wait4` apply.
 pub(crate) unsafe fn wait4_raw(pid: pid_t, status: *mut c_int, options: c_int, usage: *mut rusage) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         sys::syscall6(libc::SYS_wait4, pid as usize, status as usize, options as usize, usage as usize, 0, 0)
     }
 }
 
-/// `waitid`, plainly.
+/// Makes the plain system call `waitid`.
 ///
 /// # Safety
-/// As for libc's `waitid`.
+/// The conditions of libc's `waitid` apply.
 pub(crate) unsafe fn waitid_raw(kind: idtype_t, id: id_t, info: *mut siginfo_t, options: c_int) -> isize {
-    // SAFETY: the caller's promise; the usage of resources is not asked for.
+    // SAFETY: the caller meets this function's conditions; the usage of resources is not asked for.
     unsafe {
         sys::syscall6(libc::SYS_waitid, kind as usize, id as usize, info as usize, options as usize, 0, 0)
     }
 }
 
 /// # Safety
-/// As for libc's `wait4`.
+/// The conditions of libc's `wait4` apply.
 pub(crate) unsafe fn wait4(
     pid: pid_t,
     status: *mut c_int,
     options: c_int,
     usage: *mut rusage,
 ) -> Result<usize, Stop> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let look = || unsafe { wait4_raw(pid, status, options | libc::WNOHANG, usage) };
     if options & libc::WNOHANG != 0 {
         return op::check(look());
     }
     if !backoff::may_yield() {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return op::check(unsafe { wait4_raw(pid, status, options, usage) });
     }
     let news = || Some(op::check(look())).filter(|outcome| *outcome != Ok(0));
@@ -61,7 +61,7 @@ pub(crate) unsafe fn wait4(
 }
 
 /// # Safety
-/// As for libc's `waitid`.
+/// The conditions of libc's `waitid` apply.
 pub(crate) unsafe fn waitid(
     kind: idtype_t,
     id: id_t,
@@ -70,18 +70,19 @@ pub(crate) unsafe fn waitid(
 ) -> Result<usize, Stop> {
     let waits_by_itself = options & libc::WNOHANG != 0
         || !backoff::may_yield()
-        // Its own O_NONBLOCK decides, and then nothing is waited for.
+        // With a pidfd that has O_NONBLOCK, the call does not wait.
         || kind == libc::P_PIDFD && socket::must_block(id as RawFd).is_err();
     if waits_by_itself {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return op::check(unsafe { waitid_raw(kind, id, info, options) });
     }
     let mut own = MaybeUninit::<siginfo_t>::zeroed();
     let status = if info.is_null() { own.as_mut_ptr() } else { info };
     let news = || {
-        // SAFETY: the caller's promise, or our own.
+        // SAFETY: the caller meets this function's conditions, or our own.
         match op::check(unsafe { waitid_raw(kind, id, status, options | libc::WNOHANG) }) {
-            // SAFETY: the kernel has filled it in, with a process's number if there is news.
+            // SAFETY: the kernel has filled it in, with a process's number if a child has changed
+            // its state.
             Ok(_) if unsafe { (*status).si_pid() } == 0 => None,
             outcome => Some(outcome),
         }
@@ -93,9 +94,9 @@ pub(crate) unsafe fn waitid(
     }
 }
 
-/// Waits for news of one child, or of any.
+/// Waits until one child, or any child, changes its state. `news` checks that without blocking.
 fn wait_for(pid: Option<u32>, mut news: impl FnMut() -> Option<Result<usize, Stop>>) -> Result<usize, Stop> {
-    /// Fibers that wait for it learn of its end.
+    /// The pidfd of a child. Dropping it tells the reactor that the descriptor is closed.
     struct Notifier(OwnedFd);
 
     impl Drop for Notifier {
@@ -104,7 +105,8 @@ fn wait_for(pid: Option<u32>, mut news: impl FnMut() -> Option<Result<usize, Sto
         }
     }
 
-    // Before a descriptor is made for it: it may have ended, or be no child of ours.
+    // The child is checked before a pidfd is opened for it, because it may have ended, or may not
+    // be a child of this process.
     if let Some(outcome) = news() {
         return outcome;
     }

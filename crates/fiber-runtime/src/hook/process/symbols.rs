@@ -1,4 +1,4 @@
-//! The ends of processes and threads.
+//! Defines the hooks that wait for the end of a process or a thread.
 
 use std::ptr;
 
@@ -24,72 +24,73 @@ pub(crate) const SYMBOLS: &[Symbol] = &[
 ];
 
 /// # Safety
-/// As for libc's `wait`.
+/// The conditions of libc's `wait` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn wait(status: *mut c_int) -> pid_t {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { wait4(-1, status, 0, ptr::null_mut()) }
 }
 
 /// # Safety
-/// As for libc's `waitpid`.
+/// The conditions of libc's `waitpid` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn waitpid(pid: pid_t, status: *mut c_int, options: c_int) -> pid_t {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { wait4(pid, status, options, ptr::null_mut()) }
 }
 
 /// # Safety
-/// As for libc's `wait3`.
+/// The conditions of libc's `wait3` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn wait3(status: *mut c_int, options: c_int, usage: *mut rusage) -> pid_t {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { wait4(-1, status, options, usage) }
 }
 
 /// # Safety
-/// As for libc's `wait4`.
+/// The conditions of libc's `wait4` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn wait4(pid: pid_t, status: *mut c_int, options: c_int, usage: *mut rusage) -> pid_t {
     if !in_fiber(Probe::Other) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { process::wait4_raw(pid, status, options, usage) }) as pid_t;
     }
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { process::wait4(pid, status, options, usage) };
     errno.finish(outcome, libc::ETIMEDOUT)
 }
 
 /// # Safety
-/// As for libc's `waitid`.
+/// The conditions of libc's `waitid` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn waitid(kind: idtype_t, id: id_t, info: *mut siginfo_t, options: c_int) -> c_int {
     if !in_fiber(Probe::Other) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { process::waitid_raw(kind, id, info, options) }) as c_int;
     }
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { process::waitid(kind, id, info, options) };
     errno.finish(outcome, libc::ETIMEDOUT)
 }
 
 /// # Safety
-/// As for libc's `pthread_join`.
+/// The conditions of libc's `pthread_join` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pthread_join(thread: pthread_t, result: *mut *mut c_void) -> c_int {
     #[cfg(all(feature = "sim-std", not(target_feature = "crt-static")))]
     if simulated::thread::is_fiber(thread) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { simulated::thread::join(thread, result) };
     }
     if !in_fiber(Probe::Other) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { thread::join_plainly(thread, result) };
     }
     let errno = Errno::save();
-    // SAFETY: the caller's promise. This call reports its error as the value.
+    // SAFETY: the caller meets this function's conditions. This call reports its error as the
+    // value.
     let error = unsafe { thread::join(thread, result) };
     errno.finish(Ok(error as usize), 0)
 }

@@ -2,10 +2,10 @@
 //! library's) parks its fiber.
 //!
 //! An epoll descriptor is readable while it has events to give, and can itself be registered with
-//! an epoll instance. So the instance is asked without waiting, and if it has nothing, its
-//! descriptor is waited for in the worker's own. The kernel passes an edge on for every event that
-//! arrives, whether earlier ones were taken or not, so nothing is lost, and several fibers may wait
-//! for one instance: all are woken, and those that find nothing wait again.
+//! an epoll instance. So the hook polls the instance without waiting. If it has no events, the
+//! fiber waits for its descriptor in the worker's own epoll instance. The kernel passes an edge on
+//! for every event that arrives, whether earlier ones were taken or not, so nothing is lost, and
+//! several fibers may wait for one instance: all are woken, and those that find nothing wait again.
 
 use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,20 +20,20 @@ use crate::hook::readiness::mask;
 use crate::net::op::{self, Stop};
 use crate::{sys, time};
 
-/// How long a fiber sleeps between two questions to an instance that cannot be waited for.
+/// How long a fiber sleeps between two polls of an instance that cannot be waited for.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// `epoll_pwait` as a plain system call (aarch64 has no `epoll_wait`).
 ///
 /// # Safety
-/// As for libc's `epoll_pwait`.
+/// The conditions of libc's `epoll_pwait` apply.
 pub(crate) unsafe fn plain(
     epoll: RawFd,
     (events, most): (*mut epoll_event, c_int),
     timeout_ms: c_int,
     signals: *const sigset_t,
 ) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         sys::syscall6(
             libc::SYS_epoll_pwait,
@@ -50,7 +50,7 @@ pub(crate) unsafe fn plain(
 /// `epoll_pwait2` as a plain system call.
 ///
 /// # Safety
-/// As for libc's `epoll_pwait2`.
+/// The conditions of libc's `epoll_pwait2` apply.
 pub(crate) unsafe fn plain_precise(
     epoll: RawFd,
     (events, most): (*mut epoll_event, c_int),
@@ -60,7 +60,7 @@ pub(crate) unsafe fn plain_precise(
     /// The number of the system call, which is equal on all architectures.
     const EPOLL_PWAIT2: libc::c_long = 441;
 
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         sys::syscall6(
             EPOLL_PWAIT2,
@@ -74,10 +74,10 @@ pub(crate) unsafe fn plain_precise(
     }
 }
 
-/// Waits until `deadline`, or that of a scope; then there are no events.
+/// Waits for events. Returns none if `deadline`, or the deadline of a scope, passes first.
 ///
 /// # Safety
-/// As for libc's `epoll_wait`.
+/// The conditions of libc's `epoll_wait` apply.
 pub(crate) unsafe fn wait(
     epoll: RawFd,
     events: (*mut epoll_event, c_int),
@@ -85,7 +85,7 @@ pub(crate) unsafe fn wait(
 ) -> Result<usize, Stop> {
     let (deadline, _) = scope::bound(deadline);
     loop {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         let count = op::check(unsafe { plain(epoll, events, 0, std::ptr::null()) })?;
         let is_over = deadline.is_some_and(|deadline| deadline <= time::now());
         if count > 0 || is_over {
@@ -98,8 +98,8 @@ pub(crate) unsafe fn wait(
         }
         match op::wait(epoll, Interest::Read, deadline) {
             Ok(()) | Err(Stop::TimedOut) => {}
-            // It contains epoll instances five deep, or the worker's own, or the user has no more
-            // watches.
+            // The instance cannot be registered: it nests epoll instances five deep, or contains
+            // the worker's own, or the user's limit of watches is reached.
             Err(Stop::Errno(libc::ELOOP | libc::EINVAL | libc::ENOSPC | libc::ENOMEM)) => {
                 let pause = time::now() + PAUSE;
                 match op::sleep_until(deadline.map_or(pause, |deadline| deadline.min(pause))) {
@@ -112,18 +112,19 @@ pub(crate) unsafe fn wait(
     }
 }
 
-/// Whether it is known that the first event loop has waited in a fiber.
+/// Whether an event loop has already waited in a fiber, so that the check below has been made.
 static LOOKED: AtomicBool = AtomicBool::new(false);
 
-/// An event loop waits in a fiber, so another may soon run on the same thread. Says so if what the
-/// first has noted in thread-locals cannot be kept from the second.
+/// Warns if fibers cannot have thread-locals of their own. An event loop is waiting in a fiber, so
+/// another one may soon run on the same thread, and would see the first one's thread-locals.
 #[cold]
 fn look_for_thread_locals() {
     if LOOKED.swap(true, Ordering::Relaxed) {
         return;
     }
     let Err(error) = thread_locals::found() else { return };
-    // Subscribers may do anything, and a hook must not.
+    // The warning is given outside the hook, because a subscriber may do things that a hook must
+    // not.
     let say = move || {
         tracing::warn!(
             %error,

@@ -12,7 +12,7 @@ use libc::sigset_t;
 
 use crate::sys;
 
-/// The size of the kernel's set, of which libc's is longer.
+/// The size of the kernel's set of signals. libc's set is longer.
 pub(crate) const SIZE: usize = 8;
 
 /// Whether a wait with this mask would let in a signal that the calling thread blocks.
@@ -20,7 +20,8 @@ pub(crate) const SIZE: usize = 8;
 /// # Safety
 /// `mask` is null or points to a set.
 pub(crate) unsafe fn lets_in(mask: *const sigset_t) -> bool {
-    // SAFETY: the caller's promise; the kernel's set is the first word of libc's.
+    // SAFETY: the caller meets this function's conditions; the kernel's set is the first word of
+    // libc's.
     let Some(during) = (unsafe { mask.cast::<u64>().as_ref() }) else { return false };
     let mut now = 0u64;
     // SAFETY: no set is given, and the kernel writes the current one, for which there is room.

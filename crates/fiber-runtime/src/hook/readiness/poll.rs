@@ -15,14 +15,14 @@ use crate::{sys, time};
 /// time to `timeout`.
 ///
 /// # Safety
-/// As for libc's `ppoll`.
+/// The conditions of libc's `ppoll` apply.
 pub(crate) unsafe fn plain(
     (fds, count): (*mut pollfd, usize),
     timeout: Option<&mut timespec>,
     signals: *const sigset_t,
 ) -> isize {
     let timeout = timeout.map_or(ptr::null_mut(), ptr::from_mut);
-    // SAFETY: the caller's promise; the timespec lives through the call.
+    // SAFETY: the caller meets this function's conditions; the timespec lives through the call.
     unsafe {
         sys::syscall6(libc::SYS_ppoll, fds as usize, count, timeout as usize, signals as usize, mask::SIZE, 0)
     }
@@ -36,10 +36,11 @@ pub(super) fn sleep(until: Instant) -> Result<usize, Stop> {
     }
 }
 
-/// Waits until `deadline`, or that of a scope; then nothing is ready.
+/// Waits for the descriptors. Reports none as ready if `deadline`, or the deadline of a scope,
+/// passes first.
 ///
 /// # Safety
-/// As for libc's `poll`.
+/// The conditions of libc's `poll` apply.
 pub(crate) unsafe fn poll(fds: (*mut pollfd, usize), deadline: Option<Instant>) -> Result<usize, Stop> {
     if let ((_, 0), Some(until)) = (fds, deadline) {
         return sleep(until);
@@ -48,7 +49,7 @@ pub(crate) unsafe fn poll(fds: (*mut pollfd, usize), deadline: Option<Instant>) 
     let mut wanted = None;
     loop {
         let mut at_once = timespec { tv_sec: 0, tv_nsec: 0 };
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         match op::check(unsafe { plain(fds, Some(&mut at_once), ptr::null()) }) {
             Ok(0) if deadline.is_none_or(|deadline| deadline > time::now()) => {}
             Ok(ready) => {

@@ -21,7 +21,7 @@ pub(crate) type Sets = [*mut fd_set; 3];
 /// the time to `timeout`.
 ///
 /// # Safety
-/// As for libc's `pselect`.
+/// The conditions of libc's `pselect` apply.
 pub(crate) unsafe fn plain(
     count: c_int,
     sets: Sets,
@@ -29,10 +29,11 @@ pub(crate) unsafe fn plain(
     signals: *const sigset_t,
 ) -> isize {
     let timeout = timeout.map_or(ptr::null_mut(), ptr::from_mut);
-    // There is no seventh argument, so the sixth points to two.
+    // A system call has no seventh argument, so the sixth points to both the mask and its size.
     let signals = [signals as usize, mask::SIZE];
     let [read, write, except] = sets.map(|set| set as usize);
-    // SAFETY: the caller's promise; the timespec and the two arguments live through the call.
+    // SAFETY: the caller meets this function's conditions; the timespec and the two arguments live
+    // through the call.
     unsafe {
         sys::syscall6(
             libc::SYS_pselect6,
@@ -46,11 +47,12 @@ pub(crate) unsafe fn plain(
     }
 }
 
-/// Waits until `deadline`, or that of a scope; then nothing is ready. `Ok(None)`: the sets are of a
-/// length that cannot be found out, and have not been touched.
+/// Waits for the descriptors. Reports none as ready if `deadline`, or the deadline of a scope,
+/// passes first. Returns `Ok(None)`, without touching the sets, if their length cannot be
+/// determined.
 ///
 /// # Safety
-/// As for libc's `select`.
+/// The conditions of libc's `select` apply.
 pub(crate) unsafe fn select(
     count: c_int,
     sets: Sets,
@@ -62,7 +64,7 @@ pub(crate) unsafe fn select(
     let (deadline, _) = scope::bound(deadline);
     let Some(count) = looked_at(count) else { return Ok(None) };
     // Everything happens in copies, because the kernel empties the sets when it finds nothing.
-    // SAFETY: the caller's promise, for as much as the kernel would look at.
+    // SAFETY: the caller's guarantee covers as much as the kernel would look at.
     let asked = sets.map(|set| unsafe { Bits::copy_of(set, count) });
     let mut wanted = None;
     loop {
@@ -74,7 +76,7 @@ pub(crate) unsafe fn select(
             Ok(0) if deadline.is_none_or(|deadline| deadline > time::now()) => {}
             Ok(ready) => {
                 for (answer, set) in answer.iter().zip(sets) {
-                    // SAFETY: the caller's promise.
+                    // SAFETY: the caller meets this function's conditions.
                     unsafe { answer.write_to(set) };
                 }
                 park::operation_budget(|| true);
@@ -128,7 +130,8 @@ impl Bits {
     unsafe fn copy_of(set: *const fd_set, count: c_int) -> Self {
         let words = usize::try_from(count).unwrap_or(0).div_ceil(64);
         let mut bits = vec![0; if set.is_null() { 0 } else { words }];
-        // SAFETY: the caller's promise. By bytes, because the set may not be aligned.
+        // SAFETY: the caller meets this function's conditions. By bytes, because the set may not be
+        // aligned.
         unsafe { ptr::copy_nonoverlapping(set.cast::<u8>(), bits.as_mut_ptr().cast(), bits.len() * 8) };
         Self(bits)
     }
@@ -138,9 +141,9 @@ impl Bits {
     }
 
     /// # Safety
-    /// `set` is what it was copied from.
+    /// `set` is the set from which these bits were copied.
     unsafe fn write_to(&self, set: *mut fd_set) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { ptr::copy_nonoverlapping(self.0.as_ptr().cast(), set.cast::<u8>(), self.0.len() * 8) };
     }
 

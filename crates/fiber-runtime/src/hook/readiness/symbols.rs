@@ -1,4 +1,4 @@
-//! Waiting for one of several descriptors.
+//! Defines the hooks that wait for one of several descriptors.
 
 use std::ptr;
 use std::time::{Duration, Instant};
@@ -33,20 +33,20 @@ pub(crate) const SYMBOLS: &[Symbol] = &[
 ];
 
 /// # Safety
-/// As for libc's `poll`.
+/// The conditions of libc's `poll` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn poll(fds: *mut pollfd, count: nfds_t, timeout_ms: c_int) -> c_int {
-    // Negative is for ever.
+    // A negative timeout means no timeout.
     let mut timeout = u32::try_from(timeout_ms).ok().map(|millis| timespec {
         tv_sec: (millis / 1_000).into(),
         tv_nsec: (millis % 1_000 * 1_000_000).into(),
     });
-    // SAFETY: the caller's promise; there is no mask.
+    // SAFETY: the caller meets this function's conditions; there is no mask.
     unsafe { poll_for((fds, count), timeout.as_mut(), ptr::null()) }
 }
 
 /// # Safety
-/// As for libc's `ppoll`.
+/// The conditions of libc's `ppoll` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn ppoll(
     fds: *mut pollfd,
@@ -54,28 +54,28 @@ unsafe extern "C" fn ppoll(
     timeout: *const timespec,
     signals: *const sigset_t,
 ) -> c_int {
-    // A copy, for libc's callers keep theirs.
-    // SAFETY: the caller's promise.
+    // The timeout is copied, because libc leaves the caller's value unchanged.
+    // SAFETY: the caller meets this function's conditions.
     let mut timeout = unsafe { timeout.as_ref() }.copied();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { poll_for((fds, count), timeout.as_mut(), signals) }
 }
 
 /// `poll` of programs built with `_FORTIFY_SOURCE`: `size` is how many bytes there are at `fds`.
 ///
 /// # Safety
-/// As for libc's `poll`.
+/// The conditions of libc's `poll` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __poll_chk(fds: *mut pollfd, count: nfds_t, timeout_ms: c_int, size: size_t) -> c_int {
     fortify::check(count as usize, size / size_of::<pollfd>());
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { poll(fds, count, timeout_ms) }
 }
 
 /// `ppoll` of programs built with `_FORTIFY_SOURCE`: `size` is how many bytes there are at `fds`.
 ///
 /// # Safety
-/// As for libc's `ppoll`.
+/// The conditions of libc's `ppoll` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __ppoll_chk(
     fds: *mut pollfd,
@@ -85,14 +85,14 @@ unsafe extern "C" fn __ppoll_chk(
     size: size_t,
 ) -> c_int {
     fortify::check(count as usize, size / size_of::<pollfd>());
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { ppoll(fds, count, timeout, signals) }
 }
 
 /// The common part of all forms of `poll`.
 ///
 /// # Safety
-/// As for libc's `ppoll`.
+/// The conditions of libc's `ppoll` apply.
 #[inline(always)]
 unsafe fn poll_for(
     (fds, count): (*mut pollfd, nfds_t),
@@ -100,25 +100,25 @@ unsafe fn poll_for(
     signals: *const sigset_t,
 ) -> c_int {
     #[cfg(feature = "sim-std")]
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     if let Some(ready) = unsafe { simulated::poll::poll(fds, count as usize, timeout.as_deref()) } {
         return ready;
     }
     let fds = (fds, count as usize);
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let Some(deadline) = (unsafe { fiber_deadline(timeout.as_deref(), signals) }) else {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { polling::plain(fds, timeout, signals) }) as c_int;
     };
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { polling::poll(fds, deadline) };
     errno.finish(outcome, libc::EAGAIN)
 }
 
-/// Until when the calling fiber waits, if it is a fiber's wait; the inner `None` is for ever. A
-/// plain call is made outside fibers, with a timeout of zero or one that the kernel refuses, and
-/// with a mask that lets blocked signals in.
+/// Returns the deadline of the calling fiber's wait, where the inner `None` is for ever. Returns
+/// `None` if the call must be plain: outside fibers, with a timeout of zero or one that the kernel
+/// refuses, and with a mask that unblocks signals.
 ///
 /// # Safety
 /// `signals` is null or points to a set.
@@ -128,16 +128,16 @@ unsafe fn fiber_deadline(timeout: Option<&timespec>, signals: *const sigset_t) -
         Some(None | Some(Duration::ZERO)) => return None,
         wanted => wanted.flatten(),
     };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     if !in_fiber(Probe::Other) || unsafe { mask::lets_in(signals) } {
         return None;
     }
-    // What the clock cannot express is as good as for ever.
+    // A timeout that is too long for the clock never expires.
     Some(wanted.and_then(|wanted| time::now().checked_add(wanted)))
 }
 
 /// # Safety
-/// As for libc's `select`.
+/// The conditions of libc's `select` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn select(
     count: c_int,
@@ -146,27 +146,27 @@ unsafe extern "C" fn select(
     except: *mut fd_set,
     timeout: *mut timeval,
 ) -> c_int {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let Some(timeout) = (unsafe { timeout.as_mut() }) else {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { select_for(count, [read, write, except], None, ptr::null()) };
     };
     if timeout.tv_sec < 0 || timeout.tv_usec < 0 {
         return plain(-(libc::EINVAL as isize)) as c_int;
     }
-    // As the kernel's select does, and libc's: any number of microseconds is a time.
+    // The kernel's `select` and libc's accept more than a million microseconds, so this does, too.
     let mut left = timespec {
         tv_sec: timeout.tv_sec.saturating_add(timeout.tv_usec / 1_000_000),
         tv_nsec: timeout.tv_usec % 1_000_000 * 1_000,
     };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let ready = unsafe { select_for(count, [read, write, except], Some(&mut left), ptr::null()) };
     *timeout = timeval { tv_sec: left.tv_sec, tv_usec: left.tv_nsec / 1_000 };
     ready
 }
 
 /// # Safety
-/// As for libc's `pselect`.
+/// The conditions of libc's `pselect` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pselect(
     count: c_int,
@@ -176,10 +176,10 @@ unsafe extern "C" fn pselect(
     timeout: *const timespec,
     signals: *const sigset_t,
 ) -> c_int {
-    // A copy, for libc's callers keep theirs.
-    // SAFETY: the caller's promise.
+    // The timeout is copied, because libc leaves the caller's value unchanged.
+    // SAFETY: the caller meets this function's conditions.
     let mut timeout = unsafe { timeout.as_ref() }.copied();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { select_for(count, [read, write, except], timeout.as_mut(), signals) }
 }
 
@@ -187,7 +187,7 @@ unsafe extern "C" fn pselect(
 /// does.
 ///
 /// # Safety
-/// As for libc's `pselect`.
+/// The conditions of libc's `pselect` apply.
 #[inline(always)]
 unsafe fn select_for(
     count: c_int,
@@ -195,10 +195,10 @@ unsafe fn select_for(
     mut timeout: Option<&mut timespec>,
     signals: *const sigset_t,
 ) -> c_int {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     if let Some(deadline) = unsafe { fiber_deadline(timeout.as_deref(), signals) } {
         let errno = Errno::save();
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         let outcome = unsafe { selecting::select(count, sets, deadline) };
         if let (Some(timeout), Some(deadline)) = (timeout.as_deref_mut(), deadline) {
             let left = deadline.saturating_duration_since(time::now());
@@ -208,12 +208,12 @@ unsafe fn select_for(
             return errno.finish(outcome, libc::EAGAIN);
         }
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     plain(unsafe { selecting::plain(count, sets, timeout, signals) }) as c_int
 }
 
 /// # Safety
-/// As for libc's `epoll_wait`.
+/// The conditions of libc's `epoll_wait` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn epoll_wait(
     epoll: c_int,
@@ -221,12 +221,12 @@ unsafe extern "C" fn epoll_wait(
     most: c_int,
     timeout_ms: c_int,
 ) -> c_int {
-    // SAFETY: the caller's promise; there is no mask.
+    // SAFETY: the caller meets this function's conditions; there is no mask.
     unsafe { epoll_pwait(epoll, events, most, timeout_ms, ptr::null()) }
 }
 
 /// # Safety
-/// As for libc's `epoll_pwait`.
+/// The conditions of libc's `epoll_pwait` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn epoll_pwait(
     epoll: c_int,
@@ -235,21 +235,21 @@ unsafe extern "C" fn epoll_pwait(
     timeout_ms: c_int,
     signals: *const sigset_t,
 ) -> c_int {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     if timeout_ms == 0 || !in_fiber(Probe::Other) || unsafe { mask::lets_in(signals) } {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { epoll::plain(epoll, (events, most), timeout_ms, signals) }) as c_int;
     }
     let errno = Errno::save();
-    // Negative is for ever.
+    // A negative timeout means no timeout.
     let deadline = u64::try_from(timeout_ms).ok().map(|millis| time::now() + Duration::from_millis(millis));
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { epoll::wait(epoll, (events, most), deadline) };
     errno.finish(outcome, libc::EAGAIN)
 }
 
 /// # Safety
-/// As for libc's `epoll_pwait2`.
+/// The conditions of libc's `epoll_pwait2` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn epoll_pwait2(
     epoll: c_int,
@@ -258,13 +258,13 @@ unsafe extern "C" fn epoll_pwait2(
     timeout: *const timespec,
     signals: *const sigset_t,
 ) -> c_int {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let Some(deadline) = (unsafe { fiber_deadline(timeout.as_ref(), signals) }) else {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { epoll::plain_precise(epoll, (events, most), timeout, signals) }) as c_int;
     };
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { epoll::wait(epoll, (events, most), deadline) };
     errno.finish(outcome, libc::EAGAIN)
 }

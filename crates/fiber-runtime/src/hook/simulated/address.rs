@@ -16,14 +16,14 @@ pub(super) unsafe fn copy_in<T>(source: *const c_void, length: socklen_t) -> Res
     if source.is_null() {
         return Err(libc::EFAULT);
     }
-    // SAFETY: the caller's promise, and the checks above.
+    // SAFETY: the caller meets this function's conditions, and the checks above.
     Ok(unsafe { source.cast::<T>().read_unaligned() })
 }
 
 /// # Safety
 /// `address` is null or has `length` bytes.
 pub(super) unsafe fn read(address: *const sockaddr, length: socklen_t) -> Result<SocketAddr, c_int> {
-    // SAFETY: the caller's promise. All three types consist of integers.
+    // SAFETY: the caller meets this function's conditions. All three types consist of integers.
     unsafe {
         match copy_in::<libc::sa_family_t>(address.cast(), length)?.into() {
             libc::AF_INET => copy_in(address.cast(), length).map(|it: sockaddr_in| {
@@ -44,7 +44,7 @@ pub(super) unsafe fn read(address: *const sockaddr, length: socklen_t) -> Result
 pub(super) unsafe fn write(value: SocketAddr, address: *mut sockaddr, length: *mut socklen_t) {
     let value = SockAddr::from(value);
     if !address.is_null() && !length.is_null() {
-        // SAFETY: the caller's promise; neither length is exceeded.
+        // SAFETY: the caller meets this function's conditions; neither length is exceeded.
         unsafe {
             let room = length.replace(value.len());
             address.cast::<u8>().copy_from(value.as_ptr().cast(), room.min(value.len()) as usize);
@@ -58,7 +58,7 @@ pub(super) unsafe fn write(value: SocketAddr, address: *mut sockaddr, length: *m
 /// `name` is a string of C.
 #[cfg(not(target_feature = "crt-static"))]
 pub(crate) unsafe fn look_up(name: *const libc::c_char) -> Option<std::ffi::CString> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let name = unsafe { std::ffi::CStr::from_ptr(name) }.to_str().ok()?;
     let delay = super::with_active(|sim, fiber| sim.with_network(|it| it.resolver(fiber.host()).delay))?;
     if !delay.is_zero() {

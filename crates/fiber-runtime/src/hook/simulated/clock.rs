@@ -25,11 +25,11 @@ const NANOS_PER_SECOND: i128 = 1_000_000_000;
 const ZERO: timespec = timespec { tv_sec: 0, tv_nsec: 0 };
 
 thread_local! {
-    /// What `CLOCK_MONOTONIC` has shown at [`clock::base`].
+    /// The reading of `CLOCK_MONOTONIC` at the instant [`clock::base`].
     static BASE: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     /// Makes the clocks show zero, because an `Instant` reveals only its distance from another.
     static SHOWS_ZERO: Cell<bool> = const { Cell::new(false) };
-    /// The last step that has read a clock, and how often.
+    /// The last step that has read a clock, and the number of its readings.
     static READINGS: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
 }
 
@@ -42,11 +42,11 @@ pub(super) fn begin_run() {
 }
 
 /// # Safety
-/// As for libc's `clock_gettime`.
+/// The conditions of libc's `clock_gettime` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_int {
     let simulated = if SHOWS_ZERO.get() { Some(ZERO) } else { read_simulated(clock) };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         let Some(now) = simulated else { return read_real(clock, time) };
         time.write(now);
@@ -55,11 +55,11 @@ unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_i
 }
 
 /// # Safety
-/// As for libc's `gettimeofday`.
+/// The conditions of libc's `gettimeofday` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn gettimeofday(time: *mut timeval, zone: *mut c_void) -> c_int {
     let now = date();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         if !time.is_null() {
             time.write(timeval { tv_sec: now.tv_sec, tv_usec: now.tv_nsec / 1000 });
@@ -69,12 +69,12 @@ unsafe extern "C" fn gettimeofday(time: *mut timeval, zone: *mut c_void) -> c_in
 }
 
 /// # Safety
-/// As for libc's `time`.
+/// The conditions of libc's `time` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn time(copy: *mut time_t) -> time_t {
     let seconds = date().tv_sec;
     if !copy.is_null() {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { copy.write(seconds) };
     }
     seconds
@@ -124,7 +124,7 @@ fn count_reading(sim: &SimState) {
 /// found: the search may allocate, and the allocator may read the clock.
 ///
 /// # Safety
-/// As for libc's `clock_gettime`.
+/// The conditions of libc's `clock_gettime` apply.
 unsafe fn read_real(clock: clockid_t, time: *mut timespec) -> c_int {
     type Read = unsafe extern "C" fn(clockid_t, *mut timespec) -> c_int;
     static FOUND: AtomicPtr<c_void> = AtomicPtr::new(std::ptr::null_mut());
@@ -133,13 +133,13 @@ unsafe fn read_real(clock: clockid_t, time: *mut timespec) -> c_int {
     // Relaxed, here and below: the function has been there all the time.
     let found = FOUND.load(Ordering::Relaxed);
     if !found.is_null() {
-        // SAFETY: libc's function has this type, and the caller's promise is its condition.
+        // SAFETY: libc's function has this type, and the caller meets its conditions.
         return unsafe { std::mem::transmute::<*mut c_void, Read>(found)(clock, time) };
     }
     let is_first = !IS_SOUGHT.swap(true, Ordering::Relaxed);
     if is_first && let Some(address) = LibcSymbol::new(c"clock_gettime").address() {
         FOUND.store(address.cast_mut(), Ordering::Relaxed);
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { kernel(libc::SYS_clock_gettime, [clock as usize, time as usize]) as c_int }
 }

@@ -49,14 +49,14 @@ extern "C" fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int {
 }
 
 /// # Safety
-/// As for libc's `bind`.
+/// The conditions of libc's `bind` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn bind(fd: c_int, local: *const sockaddr, length: socklen_t) -> c_int {
     if !owns(fd) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { kernel(libc::SYS_bind, [fd as usize, local as usize, length as usize]) as c_int };
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let local = unsafe { address::read(local, length) };
     finish(|| OpenSocket::of(fd)?.call(|network, id| network.bind(id, local?)).map(|()| 0))
 }
@@ -79,22 +79,22 @@ extern "C" fn listen(fd: c_int, backlog: c_int) -> c_int {
 }
 
 /// # Safety
-/// As for libc's `accept4`.
+/// The conditions of libc's `accept4` apply.
 pub(crate) unsafe fn accept(fd: c_int, peer: *mut sockaddr, length: *mut socklen_t, flags: c_int) -> c_int {
     finish(|| {
         let listener = OpenSocket::of(fd)?;
         let (id, remote) = listener.drive("simulated accept", Interest::Read, 0, Network::accept)?;
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { address::write(listener.in_own_family(remote), peer, length) };
         OpenSocket::register(id, flags, listener.settings.get())
     })
 }
 
 /// # Safety
-/// As for libc's `connect`.
+/// The conditions of libc's `connect` apply.
 pub(crate) unsafe fn connect(fd: c_int, remote: *const sockaddr, length: socklen_t) -> c_int {
     finish(|| {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         let mut unsent = Some(unsafe { address::read(remote, length) }?);
         let outcome = OpenSocket::of(fd)?.drive("simulated connect", Interest::Write, 0, |network, id| {
             if let Some(remote) = unsent.take() {
@@ -126,10 +126,10 @@ extern "C" fn shutdown(fd: c_int, how: c_int) -> c_int {
 }
 
 /// # Safety
-/// As for libc's `getsockname`.
+/// The conditions of libc's `getsockname` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getsockname(fd: c_int, local: *mut sockaddr, length: *mut socklen_t) -> c_int {
-    // SAFETY: the caller's promise is the condition of both calls.
+    // SAFETY: the caller meets the conditions of both calls.
     unsafe {
         if !owns(fd) {
             return kernel(libc::SYS_getsockname, [fd as usize, local as usize, length as usize]) as c_int;
@@ -143,10 +143,10 @@ unsafe extern "C" fn getsockname(fd: c_int, local: *mut sockaddr, length: *mut s
 }
 
 /// # Safety
-/// As for libc's `getpeername`.
+/// The conditions of libc's `getpeername` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getpeername(fd: c_int, peer: *mut sockaddr, length: *mut socklen_t) -> c_int {
-    // SAFETY: the caller's promise is the condition of both calls.
+    // SAFETY: the caller meets the conditions of both calls.
     unsafe {
         if !owns(fd) {
             return kernel(libc::SYS_getpeername, [fd as usize, peer as usize, length as usize]) as c_int;

@@ -29,8 +29,8 @@ pub(super) const SYMBOLS: &[*const ()] = &[dup as _];
 /// After the last one, calls fail with `EMFILE`.
 const NUMBERS: Range<c_int> = 1_100_000_000..2_000_000_000;
 
-/// After this many non-blocking calls in vain at one virtual time, a call takes [`BUSY_PAUSE`].
-/// Otherwise a loop that polls would stop the clock.
+/// After this many non-blocking calls have found nothing at one virtual time, a call takes
+/// [`BUSY_PAUSE`]. Otherwise a loop that polls would stop the clock.
 const BUSY_CALLS: u32 = 16;
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
 
@@ -43,7 +43,8 @@ pub(super) struct OpenSocket {
     id: SocketId,
     pub(super) is_nonblocking: Cell<bool>,
     pub(super) settings: Cell<Settings>,
-    /// When a non-blocking call has last found nothing, and how many have at that time.
+    /// The time at which a non-blocking call has last found nothing, and the number of such calls
+    /// at that time.
     misses: Cell<Option<(Instant, u32)>>,
 }
 
@@ -123,7 +124,8 @@ impl OpenSocket {
         let timeout = if interest == Interest::Read { read_timeout } else { write_timeout };
         let deadline = time::now().checked_add(timeout).filter(|_| !timeout.is_zero());
         foreign::wait(label, foreign::Kind::Event, None, || {
-            // Before the call, so that a loop that ignores errors yields, too.
+            // The budget is charged before the call, so that a loop that ignores errors yields,
+            // too.
             park::operation_budget(|| true);
             loop {
                 match cancel::stop_of_call() {
@@ -175,7 +177,8 @@ pub(super) fn wait(wanted: &[(&OpenSocket, Interest)], label: &'static str, dead
     // The caller's next attempt reports a socket that is gone.
     for (open, interest) in wanted {
         let _ = open.call(|network, id| {
-            // Not at `setsockopt`, because the times of keepalive are set after its switch.
+            // Keepalive starts here and not in `setsockopt`, because programs set its times after
+            // they have turned it on.
             network.start_keepalive(id);
             network.socket(id).map(|socket| socket.add_waiter(*interest, me.clone()))
         });

@@ -1,10 +1,10 @@
 //! The hooks of the feature `sim-std`, which lead the libc calls of a simulated fiber to its
 //! simulation. For all other callers they are the plain calls.
 //!
-//! - [`descriptor`]: the numbers of simulated sockets, and how a call on one waits.
-//! - [`connection`], [`transfer`], [`options`], [`poll`]: those calls. [`address`]: their
+//! - [`descriptor`] has the numbers of simulated sockets, and the waits of their calls.
+//! - [`connection`], [`transfer`], [`options`] and [`poll`] have those calls. [`address`] has their
 //!   addresses, and the names of hosts.
-//! - [`clock`], [`random`], [`thread`]: time, `getrandom` and `pthread_create`.
+//! - [`clock`], [`random`] and [`thread`] simulate the clocks, `getrandom` and `pthread_create`.
 //!
 //! A function that is hooked in every program begins with a test of [`owns`]. The other functions
 //! are defined in these modules.
@@ -88,6 +88,6 @@ fn finish<T: TryFrom<i64>>(call: impl FnOnce() -> Result<usize, c_int>) -> T {
 /// The arguments are as the system call wants them.
 unsafe fn kernel<const N: usize>(number: c_long, arguments: [usize; N]) -> isize {
     let arguments = std::array::from_fn(|index| arguments.get(index).copied().unwrap_or(0));
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     plain(unsafe { files::system_call(number, arguments) })
 }

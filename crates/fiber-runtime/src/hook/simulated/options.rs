@@ -15,13 +15,13 @@ pub(super) const SYMBOLS: &[*const ()] = &[getsockopt as _];
 type Name = (c_int, c_int);
 
 /// # Safety
-/// As for libc's `setsockopt`.
+/// The conditions of libc's `setsockopt` apply.
 pub(crate) unsafe fn set(fd: c_int, name: Name, value: *const c_void, length: socklen_t) -> c_int {
     finish(|| {
         let open = OpenSocket::of(fd)?;
         let mut settings = open.settings.get();
         let mut options = open.with_socket(|socket| socket.options)?;
-        // SAFETY: the caller's promise. All these types consist of integers.
+        // SAFETY: the caller meets this function's conditions. All these types consist of integers.
         unsafe {
             match name {
                 (SOL_SOCKET, libc::SO_RCVTIMEO) => settings.read_timeout = duration(copy_in(value, length)?)?,
@@ -61,7 +61,7 @@ fn set_number(name: Name, value: u32, options: &mut Options, settings: &mut Sett
 }
 
 /// # Safety
-/// As for libc's `getsockopt`.
+/// The conditions of libc's `getsockopt` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getsockopt(
     fd: c_int,
@@ -72,13 +72,13 @@ unsafe extern "C" fn getsockopt(
 ) -> c_int {
     if !owns(fd) {
         let arguments = [fd as usize, level as usize, option as usize, value as usize, length as usize];
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { kernel(libc::SYS_getsockopt, arguments) as c_int };
     }
     finish(|| {
         let open = OpenSocket::of(fd)?;
         let settings = open.settings.get();
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         open.with_socket(|socket| unsafe {
             match (level, option) {
                 (SOL_SOCKET, libc::SO_RCVTIMEO) => copy_out(timeval_of(settings.read_timeout), value, length),
@@ -117,8 +117,8 @@ fn get_number(name: Name, socket: &mut Socket, settings: &Settings) -> Result<c_
 
 pub(crate) fn fcntl(fd: c_int, command: c_int, argument: usize) -> c_int {
     finish(|| match command {
-        // Also for a socket that has outlived its simulation: a debug build of `std` aborts if this
-        // fails before a close.
+        // This succeeds also for a socket that has outlived its simulation, because a debug build
+        // of `std` aborts if it fails before a close.
         libc::F_GETFD => Ok(libc::FD_CLOEXEC as usize),
         libc::F_SETFD => OpenSocket::of(fd).map(|_| 0),
         libc::F_DUPFD | libc::F_DUPFD_CLOEXEC => OpenSocket::of(fd)?.add_descriptor(),
@@ -135,7 +135,7 @@ pub(crate) fn fcntl(fd: c_int, command: c_int, argument: usize) -> c_int {
 }
 
 /// # Safety
-/// As for libc's `ioctl`.
+/// The conditions of libc's `ioctl` apply.
 pub(crate) unsafe fn ioctl(fd: c_int, request: c_ulong, argument: usize) -> c_int {
     let number = std::ptr::with_exposed_provenance_mut::<c_int>(argument);
     finish(|| {
@@ -143,9 +143,11 @@ pub(crate) unsafe fn ioctl(fd: c_int, request: c_ulong, argument: usize) -> c_in
         // The kernel looks at 32 bits of the request.
         match request as u32 as libc::Ioctl {
             libc::FIONBIO | libc::FIONREAD if number.is_null() => return Err(libc::EFAULT),
-            // SAFETY: the caller's promise: the argument of this request points to a number.
+            // SAFETY: the caller meets this function's conditions: the argument of this request
+            // points to a number.
             libc::FIONBIO => open.is_nonblocking.set(unsafe { number.read() } != 0),
-            // SAFETY: the caller's promise: the argument of this request has room for a number.
+            // SAFETY: the caller meets this function's conditions: the argument of this request has
+            // room for a number.
             libc::FIONREAD => unsafe { number.write(open.with_socket(|it| it.unread_bytes())? as c_int) },
             libc::FIOCLEX | libc::FIONCLEX => {}
             _ => return Err(libc::ENOTTY),
@@ -162,7 +164,7 @@ unsafe fn copy_out<T>(value: T, target: *mut c_void, length: *mut socklen_t) -> 
     if target.is_null() || length.is_null() {
         return Err(libc::EFAULT);
     }
-    // SAFETY: the caller's promise; neither length is exceeded.
+    // SAFETY: the caller meets this function's conditions; neither length is exceeded.
     unsafe {
         *length = (*length).min(size_of::<T>() as socklen_t);
         target.cast::<u8>().copy_from((&raw const value).cast(), *length as usize);

@@ -23,10 +23,10 @@ const REAL_INTERVAL: Duration = Duration::from_millis(10);
 /// Returns `None` unless a simulated socket is among `fds`.
 ///
 /// # Safety
-/// As for libc's `ppoll`.
+/// The conditions of libc's `ppoll` apply.
 pub(crate) unsafe fn poll(fds: *mut pollfd, count: usize, timeout: Option<&timespec>) -> Option<c_int> {
     SimState::with_current(|_, _| ()).filter(|()| count > 0 && !fds.is_null())?;
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let fds = unsafe { slice::from_raw_parts_mut(fds, count) };
     let first = fds.iter().find(|entry| owns(entry.fd))?.fd;
     Some(finish(|| {
@@ -76,13 +76,13 @@ fn check(entry: &mut pollfd) {
 }
 
 /// # Safety
-/// As for libc's `epoll_ctl`.
+/// The conditions of libc's `epoll_ctl` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn epoll_ctl(epoll: c_int, operation: c_int, fd: c_int, event: *mut epoll_event) -> c_int {
     if owns(fd) {
         return refuse("epoll_ctl (mio, tokio)", "Use blocking sockets, or poll");
     }
     let arguments = [epoll as usize, operation as usize, fd as usize, event as usize];
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { kernel(libc::SYS_epoll_ctl, arguments) as c_int }
 }

@@ -33,7 +33,7 @@ pub(crate) fn is_fiber(thread: pthread_t) -> bool {
 }
 
 /// # Safety
-/// As for libc's `pthread_create`.
+/// The conditions of libc's `pthread_create` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pthread_create(
     thread: *mut pthread_t,
@@ -47,13 +47,13 @@ unsafe extern "C" fn pthread_create(
     let remedy = match with_active(|sim, _| sim.std_level) {
         None => {
             let Some(create) = CREATE.address() else { return libc::ENOSYS };
-            // SAFETY: libc's function has this type, and the caller's promise is its condition.
+            // SAFETY: libc's function has this type, and the caller meets its conditions.
             return unsafe {
                 std::mem::transmute::<*const c_void, Create>(create)(thread, attributes, start, argument)
             };
         }
         Some(StdLevel::Threads) if thread_locals::can_begin_thread() => {
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller meets this function's conditions.
             unsafe { thread.write(spawn(attributes, start, argument)) };
             return 0;
         }
@@ -65,20 +65,20 @@ unsafe extern "C" fn pthread_create(
 }
 
 /// # Safety
-/// As for libc's `pthread_create`.
+/// The conditions of libc's `pthread_create` apply.
 unsafe fn spawn(attributes: *const pthread_attr_t, start: Start, argument: *mut c_void) -> pthread_t {
     static NEXT: AtomicUsize = AtomicUsize::new(1);
 
     let mut stack = DEFAULT_STACK;
     if !attributes.is_null() {
-        // SAFETY: the caller's promise; the number lives through the call.
+        // SAFETY: the caller meets this function's conditions; the number lives through the call.
         unsafe { libc::pthread_attr_getstacksize(attributes, &raw mut stack) };
     }
     let parent = with_active(|_, fiber| fiber.group.as_ref().map(|group| group.name.clone())).flatten();
     let name = parent.map_or("thread".to_owned(), |group| format!("thread of {group}"));
     let fiber = FiberBuilder::new().name(name).stack_size(stack.min(MAX_STACK)).spawn_local(move || {
         thread_locals::begin_thread();
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { start(argument) }
     });
     // Relaxed: each number is used once, and orders nothing else.
@@ -88,14 +88,14 @@ unsafe fn spawn(attributes: *const pthread_attr_t, start: Start, argument: *mut 
 }
 
 /// # Safety
-/// As for libc's `pthread_join`.
+/// The conditions of libc's `pthread_join` apply.
 pub(crate) unsafe fn join(thread: pthread_t, result: *mut *mut c_void) -> c_int {
     let Some(fiber) = take(thread) else { return libc::ESRCH };
     if Some(fiber.fiber()) == crate::engine::fiber::try_current().as_ref() {
         return libc::EDEADLK;
     }
     match foreign::wait("the end of a thread", foreign::Kind::Event, None, || shielded(|| fiber.join())) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         Ok(value) if !result.is_null() => unsafe { result.write(value) },
         Ok(_) => {}
         // The thread has no result, and `pthread_join` has no error for that.
@@ -108,7 +108,7 @@ pub(crate) unsafe fn join(thread: pthread_t, result: *mut *mut c_void) -> c_int 
 }
 
 /// # Safety
-/// As for libc's `pthread_detach`.
+/// The conditions of libc's `pthread_detach` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pthread_detach(thread: pthread_t) -> c_int {
     static DETACH: LibcSymbol = LibcSymbol::new(c"pthread_detach");
@@ -118,14 +118,14 @@ unsafe extern "C" fn pthread_detach(thread: pthread_t) -> c_int {
         return 0;
     }
     let Some(detach) = DETACH.address() else { return libc::ENOSYS };
-    // SAFETY: libc's function has this type, and the caller's promise is its condition.
+    // SAFETY: libc's function has this type, and the caller meets its conditions.
     unsafe { std::mem::transmute::<*const c_void, unsafe extern "C" fn(pthread_t) -> c_int>(detach)(thread) }
 }
 
 /// Ignores the name of a simulated thread, for which `pthread_self` returns the real thread.
 ///
 /// # Safety
-/// As for libc's `pthread_setname_np`.
+/// The conditions of libc's `pthread_setname_np` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pthread_setname_np(thread: pthread_t, name: *const c_char) -> c_int {
     type Set = unsafe extern "C" fn(pthread_t, *const c_char) -> c_int;
@@ -135,7 +135,7 @@ unsafe extern "C" fn pthread_setname_np(thread: pthread_t, name: *const c_char) 
         return 0;
     }
     let Some(set) = SET.address() else { return libc::ENOSYS };
-    // SAFETY: libc's function has this type, and the caller's promise is its condition.
+    // SAFETY: libc's function has this type, and the caller meets its conditions.
     unsafe { std::mem::transmute::<*const c_void, Set>(set)(thread, name) }
 }
 
@@ -143,7 +143,7 @@ unsafe extern "C" fn pthread_setname_np(thread: pthread_t, name: *const c_char) 
 /// simulation, and `std` panics at the start of a thread that has none.
 ///
 /// # Safety
-/// As for libc's `pthread_attr_getguardsize`.
+/// The conditions of libc's `pthread_attr_getguardsize` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pthread_attr_getguardsize(
     attributes: *const pthread_attr_t,
@@ -153,7 +153,7 @@ unsafe extern "C" fn pthread_attr_getguardsize(
     static GET: LibcSymbol = LibcSymbol::new(c"pthread_attr_getguardsize");
 
     let Some(get) = GET.address() else { return libc::ENOSYS };
-    // SAFETY: libc's function has this type, and the caller's promise is its condition. If the call
+    // SAFETY: libc's function has this type, and the caller meets its conditions. If the call
     // succeeds, it has written the number.
     unsafe {
         let error = std::mem::transmute::<*const c_void, Get>(get)(attributes, bytes);

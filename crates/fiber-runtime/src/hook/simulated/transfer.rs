@@ -15,14 +15,14 @@ use crate::engine::reactor::Interest;
 type Vectors = (*const iovec, usize);
 
 /// # Safety
-/// As for libc's `recvfrom`.
+/// The conditions of libc's `recvfrom` apply.
 pub(crate) unsafe fn recv(
     fd: c_int,
     (iov_base, iov_len): (*mut c_void, usize),
     flags: c_int,
     address_length: *mut socklen_t,
 ) -> isize {
-    // SAFETY: the caller's promise. TCP reports no address of the sender.
+    // SAFETY: the caller meets this function's conditions. TCP reports no address of the sender.
     unsafe {
         if let Some(length) = address_length.as_mut() {
             *length = 0;
@@ -32,19 +32,19 @@ pub(crate) unsafe fn recv(
 }
 
 /// # Safety
-/// As for libc's `recvmsg`.
+/// The conditions of libc's `recvmsg` apply.
 pub(crate) unsafe fn recvmsg(fd: c_int, message: *mut msghdr, flags: c_int) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let Some(message) = (unsafe { message.as_mut() }) else { return finish(|| Err(libc::EFAULT)) };
     message.msg_namelen = 0;
     message.msg_controllen = 0;
     message.msg_flags = 0;
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { readv(fd, (message.msg_iov, message.msg_iovlen as _), flags) }
 }
 
 /// # Safety
-/// As for libc's `readv`.
+/// The conditions of libc's `readv` apply.
 pub(crate) unsafe fn readv(fd: c_int, vectors: Vectors, flags: c_int) -> isize {
     let is_peek = flags & libc::MSG_PEEK != 0;
     let read = if is_peek { Network::peek } else { Network::read };
@@ -53,43 +53,45 @@ pub(crate) unsafe fn readv(fd: c_int, vectors: Vectors, flags: c_int) -> isize {
             for buffer in rest {
                 let part;
                 (part, bytes) = bytes.split_at(bytes.len().min(buffer.iov_len));
-                // SAFETY: the caller's promise. The buffer may be uninitialised, so it is no slice.
+                // SAFETY: the caller meets this function's conditions. The buffer may be
+                // uninitialised, so it is no slice.
                 unsafe { buffer.iov_base.cast::<u8>().copy_from(part.as_ptr(), part.len()) };
             }
         })
     };
     let wants_all = flags & libc::MSG_WAITALL != 0 && !is_peek;
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { transfer(fd, vectors, Interest::Read, flags, wants_all, step) }
 }
 
 /// # Safety
-/// As for libc's `send`.
+/// The conditions of libc's `send` apply.
 pub(crate) unsafe fn send(fd: c_int, (buffer, iov_len): (*const c_void, usize), flags: c_int) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { writev(fd, (&iovec { iov_base: buffer.cast_mut(), iov_len }, 1), flags) }
 }
 
 /// # Safety
-/// As for libc's `sendmsg`.
+/// The conditions of libc's `sendmsg` apply.
 pub(crate) unsafe fn sendmsg(fd: c_int, message: *const msghdr, flags: c_int) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let Some(message) = (unsafe { message.as_ref() }) else { return finish(|| Err(libc::EFAULT)) };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { writev(fd, (message.msg_iov, message.msg_iovlen as _), flags) }
 }
 
 /// Writes everything, as a blocking socket of Linux does, unless a timeout or an error comes first.
 ///
 /// # Safety
-/// As for libc's `writev`.
+/// The conditions of libc's `writev` apply.
 pub(crate) unsafe fn writev(fd: c_int, vectors: Vectors, flags: c_int) -> isize {
-    // SAFETY: the caller's promise; `transfer` leaves out empty buffers, which may be null.
+    // SAFETY: the caller meets this function's conditions; `transfer` leaves out empty buffers,
+    // which may be null.
     let bytes = |it: &iovec| IoSlice::new(unsafe { slice::from_raw_parts(it.iov_base.cast(), it.iov_len) });
     let step = |network: &mut Network, id, rest: &[iovec]| {
         network.write(id, &rest.iter().map(bytes).collect::<Vec<_>>())
     };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { transfer(fd, vectors, Interest::Write, flags, true, step) }
 }
 
@@ -102,7 +104,7 @@ pub(crate) fn decline_copy() -> isize {
 /// of them. After the first byte, an error only ends the call, and the next call reports it.
 ///
 /// # Safety
-/// The array has its length.
+/// `vectors` points to as many buffers as its length says.
 unsafe fn transfer(
     fd: c_int,
     (vectors, count): Vectors,
@@ -120,7 +122,7 @@ unsafe fn transfer(
         if count > libc::UIO_MAXIOV as usize {
             return Err(libc::EINVAL);
         }
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         let mut rest: Vec<iovec> = (0..count).map(|index| unsafe { vectors.add(index).read() }).collect();
         advance(&mut rest, 0);
         let mut done = 0;

@@ -28,10 +28,10 @@ use crate::{sys, time};
 
 /// The number of turns over which listeners are spread.
 const TURNS: usize = 64;
-/// How often a caller looks again for its turn before it sleeps. Half of these looks give the
-/// processor away.
+/// How often a caller checks for its turn before it sleeps. Half of these checks yield the
+/// processor.
 const LOOKS: u32 = 128;
-/// How long it sleeps.
+/// How long a caller sleeps before it checks for its turn again.
 const BACK_OFF: Duration = Duration::from_millis(1);
 
 static TAKEN: [AtomicBool; TURNS] = [const { AtomicBool::new(false) }; TURNS];
@@ -44,7 +44,8 @@ pub(crate) fn do_fibers_accept() -> bool {
     FIBERS_ACCEPT.load(Ordering::Relaxed)
 }
 
-/// In a forked child: no other thread accepts, whatever those of the parent were about to do.
+/// Frees all turns in a forked child, where no other thread accepts, whatever the parent's threads
+/// were doing.
 pub(crate) fn forget() {
     TAKEN.iter().for_each(|taken| taken.store(false, Ordering::Relaxed));
     FIBERS_ACCEPT.store(false, Ordering::Relaxed);
@@ -54,12 +55,13 @@ pub(crate) fn forget() {
 struct Turn(&'static AtomicBool);
 
 impl Turn {
-    /// `None` if another caller keeps it for longer than a call takes that does not wait.
+    /// Takes the turn of a listener. Returns `None` if another caller holds it for longer than a
+    /// non-blocking call would take.
     fn take(listener: u64) -> Option<Turn> {
         let taken = &TAKEN[(listener.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58) as usize];
         for look in 0..LOOKS {
-            // Acquire pairs with the Release in `drop`: the connections that the last one took are
-            // gone.
+            // Acquire pairs with the Release in `drop`, so this caller sees that the previous
+            // holder has taken its connections.
             if taken.compare_exchange(false, true, Ordering::Acquire, Ordering::Relaxed).is_ok() {
                 return Some(Turn(taken));
             }
@@ -82,7 +84,7 @@ impl Drop for Turn {
 /// The inode of the listener's file, which duplicates of the descriptor share.
 fn inode(fd: RawFd) -> Result<u64, Stop> {
     let mut status = MaybeUninit::<libc::stat>::uninit();
-    // SAFETY: the kernel fills in a stat, whose layout libc's is.
+    // SAFETY: the kernel fills in a `stat`, which has the same layout as libc's.
     op::check(unsafe {
         sys::syscall6(libc::SYS_fstat, fd as usize, ptr::from_mut(&mut status) as usize, 0, 0, 0, 0)
     })?;
@@ -90,8 +92,8 @@ fn inode(fd: RawFd) -> Result<u64, Stop> {
     Ok(unsafe { status.assume_init() }.st_ino)
 }
 
-/// A descriptor that does not listen is never ready to accept from, but the call has an error for
-/// it, at once.
+/// Fails if the descriptor does not listen. Such a descriptor never becomes ready, whereas the
+/// plain call would fail at once.
 fn must_listen(fd: RawFd) -> Result<(), Stop> {
     let ask = |option| sys::socket_option(fd, option).map_err(op::stop_of);
     if ask(libc::SO_ACCEPTCONN)? != 0 {
@@ -107,22 +109,23 @@ fn must_listen(fd: RawFd) -> Result<(), Stop> {
     }
 }
 
-/// In a fiber, or in a thread that may share its listener with one.
+/// Accepts a connection in a fiber, or in a thread that may share its listener with one.
 ///
 /// # Safety
-/// As for libc's `accept4`.
+/// The conditions of libc's `accept4` apply.
 pub(crate) unsafe fn accept(
     fd: RawFd,
     (address, address_length): (*mut sockaddr, *mut socklen_t),
     flags: c_int,
 ) -> Result<usize, Stop> {
-    /// The listener's turn is taken. `accept4` has no such error.
+    /// This error means that another caller has the listener's turn. `accept4` itself never returns
+    /// it.
     const TURN_IS_TAKEN: c_int = libc::EBUSY;
 
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let take = || unsafe { sys::accept4_raw(fd, address, address_length, flags) };
     if flags & !(libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC) != 0 {
-        // The kernel refuses it at once.
+        // The kernel refuses this call at once, so it cannot block.
         return op::check(take());
     }
     if !do_fibers_accept() {
@@ -144,8 +147,9 @@ pub(crate) unsafe fn accept(
             return outcome;
         }
         if must_block(fd).is_err() {
-            // The call returns at once, with or without a turn. EAGAIN for want of a turn would
-            // make the caller wait for the next connection while this one waits for the caller.
+            // On a non-blocking listener, the call returns at once with or without a turn.
+            // Returning EAGAIN for lack of a turn would make the caller wait for the next
+            // connection, although one is already waiting.
             return op::accept(fd, || Err(Stop::Errno(libc::EAGAIN)), take);
         }
         if deadline.get()?.is_some_and(|deadline| deadline <= time::now()) {
@@ -199,7 +203,7 @@ mod tests {
         crate::testing::start(Runtime::builder().workers(1)).unwrap().block_on(|| {
             let listener = blocked.try_clone().unwrap();
             let accepting = spawn_local(move || listener.accept().map(drop));
-            // It looks again from time to time, and sleeps in between.
+            // The fiber checks for its turn from time to time, and sleeps in between.
             time::sleep(Duration::from_millis(5));
             assert!(!accepting.is_finished());
             drop(turn);

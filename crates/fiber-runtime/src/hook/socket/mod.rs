@@ -27,8 +27,8 @@ static LINGER_IN_USE: AtomicBool = AtomicBool::new(false);
 /// Whether a socket of the process was ever set to wait for more than one byte.
 static LOW_WATER_IN_USE: AtomicBool = AtomicBool::new(false);
 
-/// One call's deadline, found out when it first has to wait and then kept, however many waits the
-/// call needs.
+/// The deadline of one call. It is determined when the call first has to wait, and applies to all
+/// its waits.
 pub(crate) struct CallDeadline {
     fd: RawFd,
     /// `SO_RCVTIMEO` or `SO_SNDTIMEO`.
@@ -47,8 +47,8 @@ impl CallDeadline {
         *self.found.get_or_insert_with(|| {
             let timeout = blocking_mode::timeout(fd, interest, || {
                 must_block(fd)?;
-                // The kernel's own record: clones and accepted sockets inherit theirs, and other
-                // processes may have set it.
+                // The kernel is asked, because clones and accepted sockets inherit their timeouts,
+                // and other processes may have set them.
                 Ok(timeout(fd, option))
             })?;
             Ok(timeout.and_then(|timeout| time::now().checked_add(timeout)))
@@ -56,7 +56,7 @@ impl CallDeadline {
     }
 }
 
-/// `EAGAIN` if the user set `O_NONBLOCK`.
+/// Fails with `EAGAIN` if the user has set `O_NONBLOCK`.
 pub(crate) fn must_block(fd: RawFd) -> Result<(), Stop> {
     if is_nonblocking(fd)? { Err(Stop::Errno(libc::EAGAIN)) } else { Ok(()) }
 }
@@ -68,7 +68,7 @@ fn is_nonblocking(fd: RawFd) -> Result<bool, Stop> {
     Ok(flags as c_int & libc::O_NONBLOCK != 0)
 }
 
-/// An option of level `SOL_SOCKET`; none for what is not a socket.
+/// Returns an option of level `SOL_SOCKET`, or `None` if the descriptor is not a socket.
 ///
 /// # Safety
 /// The option's value is a `T`, for which any bytes are valid.
@@ -89,18 +89,19 @@ unsafe fn option_of<T>(fd: RawFd, option: c_int, mut value: T) -> Option<T> {
     op::check(asked).ok().map(|_| value)
 }
 
-/// Some socket was set to wait at its end for what is not sent yet.
+/// Records that some socket was set to linger, so that its close may wait for unsent data.
 pub(crate) fn linger_is_in_use() {
-    // Relaxed: a thread that closes a socket has heard of the option from the one that set it, by
-    // other means.
+    // Relaxed: a thread that closes such a socket has already synchronised with the thread that set
+    // the option.
     LINGER_IN_USE.store(true, Ordering::Relaxed);
 }
 
-/// Closes a socket that lingers on a thread of the blocking pool, while the fiber parks. `None`:
-/// the call is to be made here, because it does not wait, or the caller may not yield.
+/// Closes a lingering socket on a thread of the blocking pool, while the fiber parks. Returns
+/// `None` if the caller should close it itself, because the close does not wait or the caller may
+/// not yield.
 ///
 /// # Safety
-/// As for libc's `close`: the caller owns the descriptor.
+/// The conditions of libc's `close` apply: the caller owns the descriptor.
 pub(crate) unsafe fn close_lingering(fd: RawFd) -> Option<Result<usize, Stop>> {
     if !LINGER_IN_USE.load(Ordering::Relaxed) || !crate::hook::is_cooperative() || !backoff::may_yield() {
         return None;
@@ -110,13 +111,13 @@ pub(crate) unsafe fn close_lingering(fd: RawFd) -> Option<Result<usize, Stop>> {
     if linger.l_onoff == 0 || linger.l_linger == 0 {
         return None;
     }
-    // Nothing unwinds from here.
+    // The shield ensures that nothing unwinds through the hook.
     let _shield = Shield::raise();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     Some(op::check(crate::engine::blocking::offload(move || unsafe { sys::close_raw(fd) })))
 }
 
-/// A socket's own timeout; none for what is not a socket.
+/// Returns a socket's own timeout, or `None` if it has none or is not a socket.
 fn timeout(fd: RawFd, option: c_int) -> Option<Duration> {
     // SAFETY: both timeouts are a `timeval`, which is two numbers.
     let value = unsafe { option_of(fd, option, timeval { tv_sec: 0, tv_usec: 0 }) }?;
@@ -125,9 +126,10 @@ fn timeout(fd: RawFd, option: c_int) -> Option<Duration> {
     (!timeout.is_zero()).then_some(timeout)
 }
 
-/// Some socket was given an `SO_RCVLOWAT`.
+/// Records that some socket was given an `SO_RCVLOWAT`.
 pub(crate) fn low_water_is_in_use() {
-    // Relaxed: as for the option above.
+    // Relaxed: a thread that reads such a socket has already synchronised with the thread that set
+    // the option.
     LOW_WATER_IN_USE.store(true, Ordering::Relaxed);
 }
 
@@ -153,7 +155,7 @@ fn is_stream(fd: RawFd) -> bool {
 }
 
 /// # Safety
-/// As for libc's `recvfrom`.
+/// The conditions of libc's `recvfrom` apply.
 pub(crate) unsafe fn recvfrom(
     fd: RawFd,
     (buffer, length): (*mut c_void, usize),
@@ -161,7 +163,7 @@ pub(crate) unsafe fn recvfrom(
     address: (*mut sockaddr, *mut socklen_t),
 ) -> Result<usize, Stop> {
     if flags & (libc::MSG_DONTWAIT | libc::MSG_ERRQUEUE) != 0 {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return op::check(unsafe { sys::recvfrom_raw(fd, buffer, length, flags, address.0, address.1) });
     }
     // The kernel's own limit, so that the loop does not exceed it.
@@ -171,7 +173,7 @@ pub(crate) unsafe fn recvfrom(
     let mut received = 0;
     loop {
         let rest = (buffer.wrapping_byte_add(received), length - received);
-        // SAFETY: the caller's promise, for the part of the buffer that is not filled yet.
+        // SAFETY: the caller's guarantee covers the part of the buffer that is not filled yet.
         match unsafe { op::recvfrom(fd, rest, flags, address, || deadline.get()) } {
             Ok(count) if count > 0 && received + count < length && flags & libc::MSG_WAITALL != 0 => {
                 match goes_on(fd, flags, &mut deadline) {
@@ -188,16 +190,16 @@ pub(crate) unsafe fn recvfrom(
 }
 
 /// # Safety
-/// As for libc's `recvmsg`.
+/// The conditions of libc's `recvmsg` apply.
 pub(crate) unsafe fn recvmsg(fd: RawFd, message: *mut msghdr, flags: c_int) -> Result<usize, Stop> {
     if flags & (libc::MSG_DONTWAIT | libc::MSG_ERRQUEUE) != 0 {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return op::check(unsafe { sys::recvmsg_raw(fd, message, flags) });
     }
     let mut deadline = CallDeadline::new(fd, libc::SO_RCVTIMEO);
-    // SAFETY: the caller's promise. A message of zeros is valid, too.
+    // SAFETY: the caller meets this function's conditions. A message of zeros is valid, too.
     let asked = unsafe { message.as_ref().map_or_else(|| std::mem::zeroed(), |message| *message) };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let mut received = unsafe { op::recvmsg(fd, message, flags, || deadline.get()) }?;
     if flags & libc::MSG_WAITALL == 0 || received == 0 {
         return Ok(received);
@@ -229,26 +231,27 @@ pub(crate) unsafe fn recvmsg(fd: RawFd, message: *mut msghdr, flags: c_int) -> R
     Ok(received)
 }
 
-/// How a receive that waits for all goes on when it has some.
+/// How a receive with `MSG_WAITALL` continues after it has got some of its bytes.
 enum GoesOn {
-    /// With what comes after it.
+    /// It receives the bytes that follow.
     After,
-    /// From the front: it only looks.
+    /// It starts again from the front, because it only peeks.
     Anew,
-    /// Not: this is all.
+    /// It ends with the bytes that it has.
     No,
 }
 
-/// A receive with `MSG_WAITALL` has some bytes, and less than it wants.
+/// Decides how a receive with `MSG_WAITALL` continues, which has got fewer bytes than it wants.
 fn goes_on(fd: RawFd, flags: c_int, deadline: &mut CallDeadline) -> GoesOn {
     if flags & libc::MSG_PEEK == 0 {
         return if is_stream(fd) { GoesOn::After } else { GoesOn::No };
     }
-    // Only TCP waits for all in order to look at it.
+    // Only TCP lets a peek wait for all bytes.
     if !sys::socket_option(fd, libc::SO_PROTOCOL).is_ok_and(|protocol| protocol == libc::IPPROTO_TCP) {
         return GoesOn::No;
     }
-    // In this order: an end that comes in between is an edge, and ends the wait.
+    // The end of the stream is checked before the wait. An end that arrives after the check causes
+    // an edge, which ends the wait.
     match (op::is_ready(fd, libc::POLLRDHUP), deadline.get()) {
         (Ok(false), Ok(deadline)) if op::wait(fd, Interest::Read, deadline).is_ok() => GoesOn::Anew,
         _ => GoesOn::No,
@@ -258,14 +261,14 @@ fn goes_on(fd: RawFd, flags: c_int, deadline: &mut CallDeadline) -> GoesOn {
 /// `readv` by way of `now`, which reads without waiting.
 ///
 /// # Safety
-/// As for libc's `readv`.
+/// The conditions of libc's `readv` apply.
 pub(crate) unsafe fn readv(
     fd: RawFd,
     buffers: (*const iovec, usize),
     mut now: impl FnMut() -> isize,
 ) -> Result<usize, Stop> {
     let mut deadline = CallDeadline::new(fd, libc::SO_RCVTIMEO);
-    // SAFETY: asked after the kernel has accepted them.
+    // SAFETY: this is called only after the kernel has accepted the buffers.
     let room = || vectors::total(unsafe { vectors::buffers(buffers) });
     op::receive(fd, 0, room, || deadline.get(), |_| now())
 }
@@ -273,7 +276,7 @@ pub(crate) unsafe fn readv(
 /// `writev` by way of `now`, which begins to write without waiting.
 ///
 /// # Safety
-/// As for libc's `writev`.
+/// The conditions of libc's `writev` apply.
 pub(crate) unsafe fn writev(
     fd: RawFd,
     buffers: (*const iovec, usize),
@@ -286,7 +289,7 @@ pub(crate) unsafe fn writev(
 }
 
 /// # Safety
-/// As for libc's `sendto`.
+/// The conditions of libc's `sendto` apply.
 pub(crate) unsafe fn sendto(
     fd: RawFd,
     (buffer, length): (*const c_void, usize),
@@ -294,7 +297,7 @@ pub(crate) unsafe fn sendto(
     address: (*const sockaddr, socklen_t),
 ) -> Result<usize, Stop> {
     if flags & libc::MSG_DONTWAIT != 0 {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return op::check(unsafe { sys::sendto_raw(fd, buffer, length, flags, address.0, address.1) });
     }
     let length = length.min(MOST);
@@ -303,7 +306,7 @@ pub(crate) unsafe fn sendto(
     let mut sent = 0;
     loop {
         let rest = (buffer.wrapping_byte_add(sent), length - sent);
-        // SAFETY: the caller's promise, for the part of the buffer that is not sent yet.
+        // SAFETY: the caller's guarantee covers the part of the buffer that is not sent yet.
         match unsafe { op::sendto(fd, rest, flags, address, || deadline.get()) } {
             // Only a stream is sent in parts.
             Ok(count) if count > 0 && sent + count < length => {
@@ -314,7 +317,7 @@ pub(crate) unsafe fn sendto(
             }
             Ok(count) => return Ok(sent + count),
             Err(stop) if has_begun_to_connect(stop, flags) && deadline.get().is_ok() => {
-                // SAFETY: the caller's promise.
+                // SAFETY: the caller meets this function's conditions.
                 unsafe { connect(fd, address) }?;
                 (flags, address) = (flags & !libc::MSG_FASTOPEN, (ptr::null(), 0));
             }
@@ -331,21 +334,22 @@ fn has_begun_to_connect(stop: Stop, flags: c_int) -> bool {
 }
 
 /// # Safety
-/// As for libc's `sendmsg`.
+/// The conditions of libc's `sendmsg` apply.
 pub(crate) unsafe fn sendmsg(fd: RawFd, message: *const msghdr, flags: c_int) -> Result<usize, Stop> {
     if flags & libc::MSG_DONTWAIT != 0 {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return op::check(unsafe { sys::sendmsg_raw(fd, message, flags) });
     }
     let mut deadline = CallDeadline::new(fd, libc::SO_SNDTIMEO);
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let mut first = unsafe { op::sendmsg(fd, message, flags, || deadline.get()) };
     let connected = flags & !libc::MSG_FASTOPEN;
     if let Err(stop) = first
         && has_begun_to_connect(stop, flags)
         && deadline.get().is_ok()
     {
-        // SAFETY: the caller's promise. The kernel accepted the message, so it can be read.
+        // SAFETY: the caller meets this function's conditions. The kernel accepted the message, so
+        // it can be read.
         unsafe {
             connect(fd, ((*message).msg_name.cast(), (*message).msg_namelen))?;
             let message = msghdr { msg_name: ptr::null_mut(), msg_namelen: 0, ..*message };
@@ -356,7 +360,7 @@ pub(crate) unsafe fn sendmsg(fd: RawFd, message: *const msghdr, flags: c_int) ->
     // SAFETY: the kernel accepted the message, so its buffers can be read; the caller leaves them
     // alone during the call.
     let buffers = unsafe { vectors::buffers(((*message).msg_iov, (*message).msg_iovlen)) };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     Ok(unsafe { send_rest(fd, buffers, first, flags, &mut deadline) })
 }
 
@@ -388,17 +392,16 @@ pub(crate) unsafe fn send_rest(
 }
 
 /// # Safety
-/// As for libc's `connect`.
+/// The conditions of libc's `connect` apply.
 pub(crate) unsafe fn connect(fd: RawFd, address: (*const sockaddr, socklen_t)) -> Result<usize, Stop> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let plain = || unsafe { sys::connect_raw(fd, address.0, address.1) };
     let deadline = match CallDeadline::new(fd, libc::SO_SNDTIMEO).get() {
         Err(Stop::Errno(libc::EAGAIN)) => return op::check(plain()),
         deadline => deadline?,
     };
-    // No flag of the call says "without waiting", so the open file does for as long as the call
-    // takes. FIONBIO changes O_NONBLOCK alone, whatever other flags another thread sets at that
-    // moment.
+    // `connect` has no flag for not waiting, so the open file is made non-blocking during the call.
+    // FIONBIO changes only O_NONBLOCK, whatever other flags another thread sets at that moment.
     let without_waiting = || {
         if let error @ ..0 = set_nonblocking(fd, true) {
             return error;
@@ -407,8 +410,9 @@ pub(crate) unsafe fn connect(fd: RawFd, address: (*const sockaddr, socklen_t)) -
         set_nonblocking(fd, false);
         outcome
     };
-    // TCP is left as a blocking connect leaves it only by a call that collects the outcome: after a
-    // failure it can be connected again, after a success it cannot.
+    // A TCP socket needs a further `connect` that collects the outcome, to be in the same state as
+    // after a blocking one. After a failure it can then be connected again, and after a success it
+    // cannot.
     let outcome = || match sys::socket_option(fd, libc::SO_PROTOCOL) {
         Ok(libc::IPPROTO_TCP | libc::IPPROTO_MPTCP) => op::check(without_waiting()).map(drop),
         _ => op::take_error(fd),

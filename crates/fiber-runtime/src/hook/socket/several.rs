@@ -16,17 +16,17 @@ use crate::{sys, time};
 /// The kernel sends no more messages than this in one call (`UIO_MAXIOV`).
 const MOST_MESSAGES: usize = 1024;
 
-/// `recvmmsg`, plainly.
+/// Makes the plain system call `recvmmsg`.
 ///
 /// # Safety
-/// As for libc's `recvmmsg`.
+/// The conditions of libc's `recvmmsg` apply.
 pub(crate) unsafe fn recvmmsg_raw(
     fd: RawFd,
     (messages, count): (*mut mmsghdr, c_uint),
     flags: c_int,
     timeout: *mut timespec,
 ) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         sys::syscall6(
             libc::SYS_recvmmsg,
@@ -40,16 +40,16 @@ pub(crate) unsafe fn recvmmsg_raw(
     }
 }
 
-/// `sendmmsg`, plainly.
+/// Makes the plain system call `sendmmsg`.
 ///
 /// # Safety
-/// As for libc's `sendmmsg`.
+/// The conditions of libc's `sendmmsg` apply.
 pub(crate) unsafe fn sendmmsg_raw(
     fd: RawFd,
     (messages, count): (*mut mmsghdr, c_uint),
     flags: c_int,
 ) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         sys::syscall6(
             libc::SYS_sendmmsg,
@@ -63,20 +63,20 @@ pub(crate) unsafe fn sendmmsg_raw(
     }
 }
 
-/// The time limit of `recvmmsg` is not one for waiting: it is looked at after each message, and
-/// only then. A call that waits for a message in vain waits for ever, whatever the limit.
+/// The time limit of `recvmmsg`. It does not limit a wait, because it is checked only after each
+/// message. A call that gets no message waits for ever, whatever the limit is.
 struct Limit {
     timeout: *mut timespec,
     ends: Option<Instant>,
 }
 
 impl Limit {
-    /// `None`: the time is not one.
+    /// Returns `None` if the timeout is invalid.
     ///
     /// # Safety
     /// `timeout` is null, or can be read and written to.
     unsafe fn new(timeout: *mut timespec) -> Option<Limit> {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         let Some(wanted) = (unsafe { timeout.as_ref() }) else {
             return Some(Limit { timeout, ends: None });
         };
@@ -85,7 +85,8 @@ impl Limit {
         Some(Limit { timeout, ends: time::now().checked_add(length) })
     }
 
-    /// A message has come: writes down how much time is left, and says whether it is none.
+    /// Writes the remaining time to the caller's timeout, and returns whether none is left. Called
+    /// after each message.
     fn has_passed(&self) -> bool {
         let Some(ends) = self.ends else { return false };
         let left = ends.saturating_duration_since(time::now());
@@ -98,17 +99,17 @@ impl Limit {
 }
 
 /// # Safety
-/// As for libc's `recvmmsg`.
+/// The conditions of libc's `recvmmsg` apply.
 pub(crate) unsafe fn recvmmsg(
     fd: RawFd,
     (messages, count): (*mut mmsghdr, c_uint),
     flags: c_int,
     timeout: *mut timespec,
 ) -> Result<usize, Stop> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let limit = unsafe { Limit::new(timeout) };
     let (Some(limit), 0, 1..) = (limit, flags & (libc::MSG_DONTWAIT | libc::MSG_ERRQUEUE), count) else {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return op::check(unsafe { recvmmsg_raw(fd, (messages, count), flags, timeout) });
     };
     let for_one = flags & libc::MSG_WAITFORONE != 0;
@@ -117,16 +118,15 @@ pub(crate) unsafe fn recvmmsg(
     let mut received = 0;
     while received < count {
         if received > 0 && has_failed(fd) {
-            // The failure is for the next call, as in the kernel.
+            // The next call reports the error, as it does in the kernel.
             break;
         }
         let next = messages.wrapping_add(received);
-        // With a limit, one at a time; and one that waits for all of its bytes is a call of its
-        // own.
+        // With a time limit or with `MSG_WAITALL`, the messages are received one at a time.
         let together = timeout.is_null() && flags & libc::MSG_WAITALL == 0;
         let at_most = if together { count - received } else { 1 };
         let outcome = if flags & libc::MSG_WAITALL != 0 && !(for_one && received > 0) {
-            // SAFETY: the caller's promise, for a message that is there.
+            // SAFETY: the caller's guarantee covers a message that is there.
             unsafe {
                 socket::recvmsg(fd, &raw mut (*next).msg_hdr, flags).map(|length| {
                     (*next).msg_len = length as c_uint;
@@ -141,7 +141,7 @@ pub(crate) unsafe fn recvmmsg(
             };
             op::drive(fd, Interest::Read, find_deadline, || {
                 let flags = flags | libc::MSG_DONTWAIT;
-                // SAFETY: the caller's promise, for those that are not filled yet.
+                // SAFETY: the caller's guarantee covers those that are not filled yet.
                 unsafe { recvmmsg_raw(fd, (next, at_most as c_uint), flags, std::ptr::null_mut()) }
             })
         };
@@ -164,14 +164,14 @@ fn has_failed(fd: RawFd) -> bool {
 }
 
 /// # Safety
-/// As for libc's `sendmmsg`.
+/// The conditions of libc's `sendmmsg` apply.
 pub(crate) unsafe fn sendmmsg(
     fd: RawFd,
     (messages, count): (*mut mmsghdr, c_uint),
     flags: c_int,
 ) -> Result<usize, Stop> {
     if flags & libc::MSG_DONTWAIT != 0 || count == 0 {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return op::check(unsafe { sendmmsg_raw(fd, (messages, count), flags) });
     }
     let count = (count as usize).min(MOST_MESSAGES);
@@ -184,7 +184,7 @@ pub(crate) unsafe fn sendmmsg(
             Interest::Write,
             || deadline.get(),
             || {
-                // SAFETY: the caller's promise, for those that are not sent yet.
+                // SAFETY: the caller's guarantee covers those that are not sent yet.
                 unsafe { sendmmsg_raw(fd, (next, (count - sent) as c_uint), flags | libc::MSG_DONTWAIT) }
             },
         );
@@ -200,7 +200,8 @@ pub(crate) unsafe fn sendmmsg(
         let buffers = unsafe { vectors::buffers((last.msg_hdr.msg_iov, last.msg_hdr.msg_iovlen)) };
         let length = vectors::total(buffers);
         if (last.msg_len as usize) < length {
-            // A stream took a part of it: the next one comes after the rest.
+            // A stream socket may have taken only a part of the last message. Its rest must be sent
+            // before the next message.
             // SAFETY: as above.
             let done = unsafe { socket::send_rest(fd, buffers, last.msg_len as usize, flags, &mut deadline) };
             last.msg_len = done as c_uint;

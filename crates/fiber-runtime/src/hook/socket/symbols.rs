@@ -1,4 +1,4 @@
-//! Messages, connections.
+//! Defines the hooks that send, receive, accept and connect.
 
 use std::ptr;
 
@@ -35,15 +35,15 @@ pub(crate) const SYMBOLS: &[Symbol] = &[
 ];
 
 /// # Safety
-/// As for libc's `recv`.
+/// The conditions of libc's `recv` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn recv(fd: c_int, buffer: *mut c_void, length: size_t, flags: c_int) -> ssize_t {
-    // SAFETY: the caller's promise; no address is asked for.
+    // SAFETY: the caller meets this function's conditions; no address is asked for.
     unsafe { recvfrom(fd, buffer, length, flags, ptr::null_mut(), ptr::null_mut()) }
 }
 
 /// # Safety
-/// As for libc's `recvfrom`.
+/// The conditions of libc's `recvfrom` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn recvfrom(
     fd: c_int,
@@ -55,21 +55,21 @@ unsafe extern "C" fn recvfrom(
 ) -> ssize_t {
     #[cfg(feature = "sim-std")]
     if simulated::owns(fd) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { simulated::transfer::recv(fd, (buffer, length), flags, address_length) };
     }
     if !in_fiber(Probe::Recv) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { sys::recvfrom_raw(fd, buffer, length, flags, address, address_length) });
     }
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { socket::recvfrom(fd, (buffer, length), flags, (address, address_length)) };
     errno.finish(outcome, libc::EAGAIN)
 }
 
 /// # Safety
-/// As for libc's `recv`; the buffer has `room` bytes.
+/// The conditions of libc's `recv` apply; the buffer has `room` bytes.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __recv_chk(
     fd: c_int,
@@ -79,12 +79,12 @@ unsafe extern "C" fn __recv_chk(
     flags: c_int,
 ) -> ssize_t {
     fortify::check(length, room);
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { recv(fd, buffer, length, flags) }
 }
 
 /// # Safety
-/// As for libc's `recvfrom`; the buffer has `room` bytes.
+/// The conditions of libc's `recvfrom` apply; the buffer has `room` bytes.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __recvfrom_chk(
     fd: c_int,
@@ -96,39 +96,39 @@ unsafe extern "C" fn __recvfrom_chk(
     address_length: *mut socklen_t,
 ) -> ssize_t {
     fortify::check(length, room);
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { recvfrom(fd, buffer, length, flags, address, address_length) }
 }
 
 /// # Safety
-/// As for libc's `recvmsg`.
+/// The conditions of libc's `recvmsg` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn recvmsg(fd: c_int, message: *mut msghdr, flags: c_int) -> ssize_t {
     #[cfg(feature = "sim-std")]
     if simulated::owns(fd) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { simulated::transfer::recvmsg(fd, message, flags) };
     }
     if !in_fiber(Probe::Other) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { sys::recvmsg_raw(fd, message, flags) });
     }
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { socket::recvmsg(fd, message, flags) };
     errno.finish(outcome, libc::EAGAIN)
 }
 
 /// # Safety
-/// As for libc's `send`.
+/// The conditions of libc's `send` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn send(fd: c_int, buffer: *const c_void, length: size_t, flags: c_int) -> ssize_t {
-    // SAFETY: the caller's promise; no address is given.
+    // SAFETY: the caller meets this function's conditions; no address is given.
     unsafe { sendto(fd, buffer, length, flags, ptr::null(), 0) }
 }
 
 /// # Safety
-/// As for libc's `sendto`.
+/// The conditions of libc's `sendto` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn sendto(
     fd: c_int,
@@ -140,40 +140,40 @@ unsafe extern "C" fn sendto(
 ) -> ssize_t {
     #[cfg(feature = "sim-std")]
     if simulated::owns(fd) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { simulated::transfer::send(fd, (buffer, length), flags) };
     }
     if !in_fiber(Probe::Send) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { sys::sendto_raw(fd, buffer, length, flags, address, address_length) });
     }
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { socket::sendto(fd, (buffer, length), flags, (address, address_length)) };
     errno.finish(outcome, libc::EAGAIN)
 }
 
 /// # Safety
-/// As for libc's `sendmsg`.
+/// The conditions of libc's `sendmsg` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn sendmsg(fd: c_int, message: *const msghdr, flags: c_int) -> ssize_t {
     #[cfg(feature = "sim-std")]
     if simulated::owns(fd) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { simulated::transfer::sendmsg(fd, message, flags) };
     }
     if !in_fiber(Probe::Other) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { sys::sendmsg_raw(fd, message, flags) });
     }
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { socket::sendmsg(fd, message, flags) };
     errno.finish(outcome, libc::EAGAIN)
 }
 
 /// # Safety
-/// As for libc's `recvmmsg`.
+/// The conditions of libc's `recvmmsg` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn recvmmsg(
     fd: c_int,
@@ -187,17 +187,17 @@ unsafe extern "C" fn recvmmsg(
         return simulated::refuse("recvmmsg", "Use recv");
     }
     if !in_fiber(Probe::Other) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { several::recvmmsg_raw(fd, (messages, count), flags, timeout) }) as c_int;
     }
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { several::recvmmsg(fd, (messages, count), flags, timeout) };
     errno.finish(outcome, libc::EAGAIN)
 }
 
 /// # Safety
-/// As for libc's `sendmmsg`.
+/// The conditions of libc's `sendmmsg` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn sendmmsg(fd: c_int, messages: *mut mmsghdr, count: c_uint, flags: c_int) -> c_int {
     #[cfg(feature = "sim-std")]
@@ -205,25 +205,25 @@ unsafe extern "C" fn sendmmsg(fd: c_int, messages: *mut mmsghdr, count: c_uint, 
         return simulated::refuse("sendmmsg", "Use send");
     }
     if !in_fiber(Probe::Other) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { several::sendmmsg_raw(fd, (messages, count), flags) }) as c_int;
     }
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { several::sendmmsg(fd, (messages, count), flags) };
     errno.finish(outcome, libc::EAGAIN)
 }
 
 /// # Safety
-/// As for libc's `accept`.
+/// The conditions of libc's `accept` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn accept(fd: c_int, address: *mut sockaddr, address_length: *mut socklen_t) -> c_int {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { accept4(fd, address, address_length, 0) }
 }
 
 /// # Safety
-/// As for libc's `accept4`.
+/// The conditions of libc's `accept4` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn accept4(
     fd: c_int,
@@ -233,43 +233,43 @@ unsafe extern "C" fn accept4(
 ) -> c_int {
     #[cfg(feature = "sim-std")]
     if simulated::owns(fd) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { simulated::connection::accept(fd, address, address_length, flags) };
     }
     let plainly = !in_fiber(Probe::Accept) && (!accepting::do_fibers_accept() || !may_take_turns());
     if plainly {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { files::adopt(plain(sys::accept4_raw(fd, address, address_length, flags)) as c_int) };
     }
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { accepting::accept(fd, (address, address_length), flags) };
     // SAFETY: the descriptor is new.
     unsafe { files::adopt(errno.finish(outcome, libc::EAGAIN)) }
 }
 
 /// # Safety
-/// As for libc's `connect`.
+/// The conditions of libc's `connect` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn connect(fd: c_int, address: *const sockaddr, address_length: socklen_t) -> c_int {
     #[cfg(feature = "sim-std")]
     if simulated::owns(fd) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { simulated::connection::connect(fd, address, address_length) };
     }
     if !in_fiber(Probe::Connect) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return plain(unsafe { sys::connect_raw(fd, address, address_length) }) as c_int;
     }
     let errno = Errno::save();
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let outcome = unsafe { socket::connect(fd, (address, address_length)) };
-    // The kernel's answer to a connect that outlasts SO_SNDTIMEO.
+    // The kernel returns this error for a connect that outlasts SO_SNDTIMEO.
     errno.finish(outcome, libc::EINPROGRESS)
 }
 
-/// Whether a caller whose call is not hooked takes turns with fibers anyway: a plain thread
-/// does, a fiber that has switched its hooks off would block its worker in any case.
+/// Whether a caller whose call is not hooked still takes turns with fibers. A plain thread does. A
+/// fiber that has switched its hooks off does not, because it would block its worker in any case.
 fn may_take_turns() -> bool {
     !crate::engine::fiber::in_fiber() && !crate::hook::is_off_for_thread()
 }

@@ -20,7 +20,7 @@ pub(super) unsafe fn prevent_in_simulation(buffer: *const c_void, length: usize)
         let Some(sim) = worker.sim().filter(|_| cfg!(panic = "unwind") && std::thread::panicking()) else {
             return;
         };
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         if length > 0 && unsafe { std::slice::from_raw_parts(buffer.cast::<u8>(), length) } == LAST_MESSAGE {
             sim.blame(fiber, "panicked in a destructor or another place that cannot unwind; see above");
             foreign::halt();

@@ -3,10 +3,10 @@
 //! (pipes, and files without a name: eventfd, timerfd, inotify, ...) `preadv2` and `pwritev2` with
 //! `RWF_NOWAIT`. One system call if the operation is ready.
 //!
-//! What kind of file a descriptor is comes from [`Kind`], which may be wrong about one that was
-//! closed past the hooks. Then a socket's call says `ENOTSOCK` and the kernel is asked; and the
-//! calls for streams do what is asked of sockets and files, too, except that a read of a file may
-//! be short where not all of it is in memory.
+//! [`Kind`] says what kind of file a descriptor is. It may be wrong about one that was closed
+//! without the hooks. A socket call then fails with `ENOTSOCK`, and the kernel is asked again. The
+//! calls for streams also work on sockets and files, except that a read of a file may be short if
+//! not all of the file is in memory.
 
 use std::os::fd::RawFd;
 use std::ptr;
@@ -20,8 +20,8 @@ use crate::hook::stream::vectors::{self, MOST, Window};
 use crate::net::op::{self, Stop};
 use crate::sys;
 
-/// The kernel takes no more buffers than this in one call (`UIO_MAXIOV`); it refuses more, and so
-/// shall it.
+/// The kernel takes no more buffers than this in one call (`UIO_MAXIOV`). A call with more is left
+/// to the kernel, which refuses it.
 const MAX_BUFFERS: usize = 1024;
 
 /// A pipe with any room has room for this much (`PIPE_BUF`), and takes it in one piece.
@@ -33,109 +33,112 @@ pub(crate) fn is_candidate(fd: RawFd) -> bool {
     fd > 2
 }
 
-/// As [`is_candidate`], for as many buffers as the kernel takes.
+/// Works as [`is_candidate`], for as many buffers as the kernel takes.
 pub(crate) fn is_suitable_count(fd: RawFd, count: usize) -> bool {
     is_candidate(fd) && (1..=MAX_BUFFERS).contains(&count)
 }
 
-/// As [`is_candidate`], for a length that the kernel takes. No bytes are never waited for, but may
-/// be a datagram.
+/// Works as [`is_candidate`], and also requires a length that the kernel accepts. A length of zero
+/// passes, because it may be an empty datagram.
 pub(crate) fn is_suitable_length(fd: RawFd, length: usize) -> bool {
     is_candidate(fd) && isize::try_from(length).is_ok()
 }
 
 /// # Safety
-/// As for libc's `read`.
+/// The conditions of libc's `read` apply.
 pub(crate) unsafe fn read(fd: RawFd, (buffer, length): (*mut c_void, usize)) -> Result<usize, Stop> {
     let mut kind = Kind::of(fd)?;
     if kind == Kind::Socket {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         match unsafe { socket::recvfrom(fd, (buffer, length), 0, (ptr::null_mut(), ptr::null_mut())) } {
             Err(Stop::Errno(libc::ENOTSOCK)) => kind = Kind::ask(fd)?,
             outcome => return outcome,
         }
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let plain = || unsafe { sys::read_raw(fd, buffer, length) };
     if kind == Kind::Plain {
         return op::check(plain());
     }
     let vector = iovec { iov_base: buffer, iov_len: length };
     let knows = !matches!(kind, Kind::Stream { coarse_read: true, .. });
-    // SAFETY: the caller's promise, written down as one vector.
+    // SAFETY: the caller's guarantee covers the buffer, which is the only vector.
     read_stream(fd, knows, || unsafe { read_now(fd, (&raw const vector, 1)) }, plain)
 }
 
 /// # Safety
-/// As for libc's `readv`.
+/// The conditions of libc's `readv` apply.
 pub(crate) unsafe fn readv(fd: RawFd, buffers: (*const iovec, usize)) -> Result<usize, Stop> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let plain = || unsafe { sys::readv_raw(fd, buffers.0, buffers.1 as c_int) };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let now = || unsafe { read_now(fd, buffers) };
     match Kind::of(fd)? {
         Kind::Plain => op::check(plain()),
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         Kind::Socket => match unsafe { socket::readv(fd, buffers, now) } {
-            // A kernel whose sockets do not know `RWF_NOWAIT` (before 6.5).
+            // Before Linux 6.5, sockets do not support `RWF_NOWAIT`.
             Err(Stop::Errno(libc::EOPNOTSUPP)) => {
-                // SAFETY: the caller's promise; the kernel has looked at them.
+                // SAFETY: the caller meets this function's conditions; the kernel has looked at
+                // them.
                 if vectors::total(unsafe { vectors::buffers(buffers) }) == 0 {
-                    // Which a message would wait for.
+                    // `readv` returns at once for empty buffers, whereas `recvmsg` would wait.
                     return Ok(0);
                 }
                 let mut message = op::plain_message(buffers.0.cast_mut(), buffers.1);
-                // SAFETY: the caller's promise.
+                // SAFETY: the caller meets this function's conditions.
                 unsafe { socket::recvmsg(fd, &raw mut message, 0) }
             }
             outcome => outcome,
         },
-        // Tried even if it is known not to know: it is the kernel that has to look at the vectors
-        // first.
+        // `RWF_NOWAIT` is tried even if the file is known to lack it, so that the kernel validates
+        // the vectors before this code reads them.
         Kind::Stream { .. } => read_stream(fd, true, now, plain),
     }
 }
 
 /// # Safety
-/// As for libc's `write`.
+/// The conditions of libc's `write` apply.
 pub(crate) unsafe fn write(fd: RawFd, (buffer, length): (*const c_void, usize)) -> Result<usize, Stop> {
     let mut kind = Kind::of(fd)?;
     if kind == Kind::Socket {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         match unsafe { socket::sendto(fd, (buffer, length), 0, (ptr::null(), 0)) } {
             Err(Stop::Errno(libc::ENOTSOCK)) => kind = Kind::ask(fd)?,
             outcome => return outcome,
         }
     }
-    // A stream does not wait for room for nothing, and not all of them take it for a success.
+    // A write of no bytes to a stream never waits, and some streams refuse it, so it is a plain
+    // call.
     if kind == Kind::Plain || length == 0 {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return op::check(unsafe { sys::write_raw(fd, buffer, length) });
     }
     let vector = iovec { iov_base: buffer.cast_mut(), iov_len: length };
     let knows = !matches!(kind, Kind::Stream { coarse_write: true, .. });
-    // SAFETY: the caller's promise, written down as one vector.
+    // SAFETY: the caller's guarantee covers the buffer, which is the only vector.
     unsafe { write_stream(fd, knows, (&raw const vector, 1)) }
 }
 
 /// # Safety
-/// As for libc's `writev`.
+/// The conditions of libc's `writev` apply.
 pub(crate) unsafe fn writev(fd: RawFd, buffers: (*const iovec, usize)) -> Result<usize, Stop> {
     match Kind::of(fd)? {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         Kind::Plain => return op::check(unsafe { sys::writev_raw(fd, buffers.0, buffers.1 as c_int) }),
         Kind::Socket => {
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller meets this function's conditions.
             match unsafe { socket::writev(fd, buffers, || write_now(fd, buffers)) } {
-                // As in `readv`; and nothing in several buffers is not a datagram, unlike nothing
-                // in one.
+                // Sockets lack `RWF_NOWAIT` before Linux 6.5. `writev` with only empty buffers
+                // sends no datagram, whereas `sendmsg` would.
                 Err(Stop::Errno(libc::EOPNOTSUPP)) => {
-                    // SAFETY: the caller's promise; the kernel has looked at them.
+                    // SAFETY: the caller meets this function's conditions; the kernel has looked at
+                    // them.
                     if vectors::total(unsafe { vectors::buffers(buffers) }) == 0 {
                         return Ok(0);
                     }
                     let message = op::plain_message(buffers.0.cast_mut(), buffers.1);
-                    // SAFETY: the caller's promise.
+                    // SAFETY: the caller meets this function's conditions.
                     return unsafe { socket::sendmsg(fd, &raw const message, 0) };
                 }
                 outcome => return outcome,
@@ -143,11 +146,12 @@ pub(crate) unsafe fn writev(fd: RawFd, buffers: (*const iovec, usize)) -> Result
         }
         Kind::Stream { .. } => {}
     }
-    // SAFETY: the caller's promise. As in `readv`, the kernel looks at the vectors first.
+    // SAFETY: the caller meets this function's conditions. As in `readv`, the kernel looks at the
+    // vectors first.
     unsafe { write_stream(fd, true, buffers) }
 }
 
-/// Reads by `now`, or by `plain` where the file does not know how to read without waiting.
+/// Reads with `now`, or with `plain` if the file does not support reading without waiting.
 fn read_stream(
     fd: RawFd,
     knows: bool,
@@ -164,12 +168,12 @@ fn read_stream(
     when_ready(fd, Interest::Read, plain)
 }
 
-/// Writes until everything is written, as a blocking pipe does. What it has room for goes in one
-/// call, so that what a pipe takes in one piece (up to `PIPE_BUF` bytes) stays in one piece.
+/// Writes until everything is written, as a blocking pipe does. Each call writes as much as the
+/// file has room for, so a write of up to `PIPE_BUF` bytes stays atomic.
 ///
 /// # Safety
-/// As for libc's `writev`. If the file does not `know` how to write without waiting, the vectors
-/// can be read.
+/// The conditions of libc's `writev` apply. If `knows` is false, which means that the file cannot
+/// write without waiting, the vectors must be readable.
 unsafe fn write_stream(fd: RawFd, mut knows: bool, whole: (*const iovec, usize)) -> Result<usize, Stop> {
     let mut written = 0;
     loop {
@@ -177,12 +181,13 @@ unsafe fn write_stream(fd: RawFd, mut knows: bool, whole: (*const iovec, usize))
         let part = if written == 0 {
             whole
         } else {
-            // SAFETY: the caller's promise; the kernel has accepted the buffers.
+            // SAFETY: the caller meets this function's conditions; the kernel has accepted the
+            // buffers.
             rest = Window::after(written, unsafe { vectors::buffers(whole) }, MOST - written);
             rest.as_raw()
         };
         let (asked, outcome) = if knows {
-            // SAFETY: the caller's promise, for the part that is not written yet.
+            // SAFETY: the caller's guarantee covers the part that is not written yet.
             (
                 0,
                 op::drive(fd, Interest::Write, find_deadline(fd, Interest::Write), || unsafe {
@@ -190,8 +195,8 @@ unsafe fn write_stream(fd: RawFd, mut knows: bool, whole: (*const iovec, usize))
                 }),
             )
         } else {
-            // SAFETY: the caller's promise, or the kernel has accepted them when it was asked
-            // before.
+            // SAFETY: the caller meets this function's conditions, or the kernel has accepted them
+            // when it was asked before.
             unsafe { write_piece(fd, part) }
         };
         match outcome {
@@ -200,7 +205,7 @@ unsafe fn write_stream(fd: RawFd, mut knows: bool, whole: (*const iovec, usize))
                 knows = false;
                 continue;
             }
-            // Less than there was room for is all that this file takes.
+            // If the file took less than it had room for, it takes no more.
             Ok(count) if count == 0 || count < asked => return Ok(written + count),
             Ok(count) => written += count,
             Err(_) if written > 0 => return Ok(written),
@@ -213,34 +218,34 @@ unsafe fn write_stream(fd: RawFd, mut knows: bool, whole: (*const iovec, usize))
     }
 }
 
-/// Writes as much as a pipe that is ready has room for, plainly. Returns how much that is, and what
-/// became of it.
+/// Writes as much as a ready pipe has room for, with a plain call. Returns the number of bytes that
+/// were offered, and the result of the call.
 ///
 /// # Safety
-/// As for libc's `writev`, and the vectors can be read.
+/// The conditions of libc's `writev` apply, and the vectors can be read.
 unsafe fn write_piece(fd: RawFd, part: (*const iovec, usize)) -> (usize, Result<usize, Stop>) {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let buffers = unsafe { vectors::buffers(part) };
     let piece = Window::after(0, buffers, PIPE_ROOM);
-    // In pieces only where it would block otherwise.
+    // The write is split only if it would otherwise block.
     let fits = vectors::total(buffers) <= PIPE_ROOM || socket::must_block(fd).is_err();
     let (vectors, count) = if fits { part } else { piece.as_raw() };
-    // SAFETY: the caller's promise, or the window has written them.
+    // SAFETY: the caller meets this function's conditions, or the window has written them.
     let asked = vectors::total(unsafe { vectors::buffers((vectors, count)) });
     let plain = || {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         if unsafe { is_too_much(fd, buffers) } {
             return -(libc::EAGAIN as isize);
         }
-        // SAFETY: the caller's promise, for a part of the buffers.
+        // SAFETY: the caller's guarantee covers a part of the buffers.
         unsafe { sys::writev_raw(fd, vectors, count as c_int) }
     };
     (asked, when_ready(fd, Interest::Write, plain))
 }
 
-/// Whether the buffers are a number for which a counter (eventfd) has no room. It says that it is
-/// ready when it has room for a one, and then blocks the next writer. Only numbers that no program
-/// counts up to are looked at so closely: what a counter has in it is asked of `/proc`.
+/// Whether the buffers hold a number for which an eventfd has no room. An eventfd reports that it
+/// is writable as soon as it has room for 1, and then blocks a larger write. The check reads the
+/// counter from `/proc`, so it is made only for numbers far larger than programs count up to.
 ///
 /// # Safety
 /// The buffers can be read.
@@ -263,9 +268,9 @@ unsafe fn is_too_much(fd: RawFd, buffers: &[iovec]) -> bool {
     count.is_some_and(|count| u64::MAX - count <= number)
 }
 
-/// Makes a `plain` call once the file says that it is ready. Two fibers or threads that read one
-/// such file may both hear so, and the second block: which is why this is for files that know no
-/// other way.
+/// Makes a `plain` call once the file is ready. Two fibers or threads that read the same file may
+/// both find it ready, and the second then blocks. So this is only for files that cannot be used
+/// without waiting in any other way.
 fn when_ready(fd: RawFd, interest: Interest, plain: impl Fn() -> isize) -> Result<usize, Stop> {
     let events = match interest {
         Interest::Read => libc::POLLIN,
@@ -276,32 +281,34 @@ fn when_ready(fd: RawFd, interest: Interest, plain: impl Fn() -> isize) -> Resul
         Ok(true) | Err(_) => plain(),
     });
     match outcome {
-        // The reactor does not take it: epoll knows nothing of this kind of file.
+        // epoll does not support this kind of file, so the reactor cannot wait for it.
         Err(Stop::Errno(libc::EPERM)) => op::check(plain()),
         outcome => outcome,
     }
 }
 
-/// For ever, unless the user set `O_NONBLOCK`.
+/// Returns no deadline, because these files have no timeouts. Fails if the user has set
+/// `O_NONBLOCK`.
 fn find_deadline(fd: RawFd, interest: Interest) -> impl op::FindDeadline {
     move || blocking_mode::timeout(fd, interest, || socket::must_block(fd).map(|()| None)).map(|_| None)
 }
 
-/// `preadv2` without waiting. The offset -1 is "where it stands", in both of its halves.
+/// Calls `preadv2` without waiting. The offset -1, in both of its halves, selects the file's
+/// current position.
 ///
 /// # Safety
-/// As for libc's `readv`.
+/// The conditions of libc's `readv` apply.
 unsafe fn read_now(fd: RawFd, buffers: (*const iovec, usize)) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { call_now(libc::SYS_preadv2, fd, buffers) }
 }
 
-/// As [`read_now`], for writing.
+/// Works as [`read_now`], for writing.
 ///
 /// # Safety
-/// As for libc's `writev`.
+/// The conditions of libc's `writev` apply.
 unsafe fn write_now(fd: RawFd, buffers: (*const iovec, usize)) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { call_now(libc::SYS_pwritev2, fd, buffers) }
 }
 
@@ -309,8 +316,8 @@ unsafe fn write_now(fd: RawFd, buffers: (*const iovec, usize)) -> isize {
 /// As for the system call of that number, which is one of the two above.
 unsafe fn call_now(number: libc::c_long, fd: RawFd, (vectors, count): (*const iovec, usize)) -> isize {
     let (fd, everywhere, flags) = (fd as usize, usize::MAX, libc::RWF_NOWAIT as usize);
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let result = unsafe { sys::syscall6(number, fd, vectors as usize, count, everywhere, everywhere, flags) };
-    // Emulators and sandboxes lack the call altogether, which is as much as not knowing the flag.
+    // Emulators and sandboxes may lack the whole call, which is treated like a lack of the flag.
     if result == -(libc::ENOSYS as isize) { -(libc::EOPNOTSUPP as isize) } else { result }
 }

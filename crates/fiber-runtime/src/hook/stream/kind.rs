@@ -15,21 +15,22 @@ use crate::engine::reactor::{Interest, table};
 use crate::net::op::{self, Stop};
 use crate::sys;
 
-/// See the module's documentation.
+/// The kinds of files that `read` and `write` treat differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// A socket, whose calls take `MSG_DONTWAIT`.
     Socket,
-    /// A pipe, or a file without a name or type (eventfd, timerfd, inotify, ...): it can be waited
-    /// for. Whether reading or writing it knows `RWF_NOWAIT` is found out by trying.
+    /// A pipe, or a file without a name or type, such as an eventfd, a timerfd or inotify. It can
+    /// be waited for. Whether it supports `RWF_NOWAIT` is found out by trying.
     Stream {
-        /// Reading does not.
+        /// Whether reading is known to lack `RWF_NOWAIT`.
         coarse_read: bool,
-        /// Writing does not.
+        /// Whether writing is known to lack `RWF_NOWAIT`.
         coarse_write: bool,
     },
-    /// A regular file, a directory, a device: cannot be waited for. Never noted, because the plain
-    /// call that it calls for would block the worker if the descriptor had become something else.
+    /// A regular file, a directory or a device, which cannot be waited for. This kind is never
+    /// recorded, because its plain call would block the worker if the descriptor had become
+    /// something else.
     Plain,
 }
 
@@ -39,7 +40,7 @@ const COARSE_READ: u32 = 4;
 const COARSE_WRITE: u32 = 8;
 
 impl Kind {
-    /// As noted, or else as the kernel says.
+    /// Returns the recorded kind, or asks the kernel if there is none.
     #[inline]
     pub(crate) fn of(fd: RawFd) -> Result<Kind, Stop> {
         if let Some(entry) = table::existing(fd) {
@@ -57,14 +58,14 @@ impl Kind {
         Kind::ask(fd)
     }
 
-    /// As the kernel says. Notes it.
+    /// Asks the kernel for the kind, and records it.
     #[cold]
     pub(crate) fn ask(fd: RawFd) -> Result<Kind, Stop> {
-        // Before the question: an answer that is older than the generation must not be noted under
-        // it.
+        // The generation is read first, so that an answer about an older file is not recorded under
+        // a newer generation.
         let generation = table::existing(fd).map(table::Entry::generation);
         let mut status = MaybeUninit::<libc::stat>::uninit();
-        // SAFETY: the kernel fills in a stat, whose layout libc's is.
+        // SAFETY: the kernel fills in a `stat`, which has the same layout as libc's.
         op::check(unsafe {
             sys::syscall6(libc::SYS_fstat, fd as usize, ptr::from_mut(&mut status) as usize, 0, 0, 0, 0)
         })?;
@@ -79,14 +80,14 @@ impl Kind {
             Kind::Stream { .. } => STREAM,
             Kind::Plain => return Ok(kind),
         };
-        // A number that has no entry yet gets one now, and its note at the next question.
+        // A number without an entry gets one now. Its kind is recorded at the next call.
         if let (Some(entry), Some(generation)) = (table::entry(fd), generation) {
             entry.set_note(generation, note);
         }
         Ok(kind)
     }
 
-    /// Notes that reading the file, or writing it, does not know `RWF_NOWAIT`.
+    /// Records that reading the file, or writing it, lacks `RWF_NOWAIT`.
     #[cold]
     pub(crate) fn found_coarse(fd: RawFd, interest: Interest) {
         let Some(entry) = table::existing(fd) else { return };

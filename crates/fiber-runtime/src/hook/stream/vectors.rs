@@ -4,7 +4,7 @@ use std::mem::MaybeUninit;
 
 use libc::iovec;
 
-/// Buffers that a window has room for: what is beyond them goes with the next one.
+/// The most buffers in a window. Further buffers go into the next window.
 const WINDOW: usize = 64;
 
 /// The most that the kernel moves in one call (`MAX_RW_COUNT`); longer calls are short.
@@ -54,7 +54,7 @@ impl Window {
 pub(crate) unsafe fn buffers<'a>((vectors, count): (*const iovec, usize)) -> &'a [iovec] {
     match count {
         0 => &[],
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         _ => unsafe { std::slice::from_raw_parts(vectors, count) },
     }
 }

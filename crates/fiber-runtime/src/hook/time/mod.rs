@@ -9,13 +9,13 @@ use libc::{c_int, clockid_t, timespec};
 
 use crate::time;
 
-/// Until when a fiber sleeps. `None` if the kernel had better answer: invalid times, clocks that do
-/// not run steadily.
+/// Returns until when a fiber sleeps. Returns `None` if the call should go to the kernel, as for an
+/// invalid time or a clock that does not run steadily.
 ///
 /// # Safety
 /// `request` is null or points to a timespec.
 pub(crate) unsafe fn deadline(clock: clockid_t, flags: c_int, request: *const timespec) -> Option<Instant> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let request = unsafe { request.as_ref() }?;
     let wanted = duration(request)?;
     if !matches!(clock, libc::CLOCK_MONOTONIC | libc::CLOCK_REALTIME | libc::CLOCK_BOOTTIME) {
@@ -29,12 +29,12 @@ pub(crate) unsafe fn deadline(clock: clockid_t, flags: c_int, request: *const ti
     // A real wait ends after its deadline. `Condvar::wait_timeout_while` spins until it has.
     #[cfg(feature = "sim-std")]
     let from_now = from_now.saturating_add(Duration::from_nanos(super::simulated::is_active().into()));
-    // What the clock cannot express is as good as for ever.
+    // A sleep that is too long for the clock gets this length, which is as good as for ever.
     let for_ever = Duration::from_secs(u32::MAX.into());
     time::now().checked_add(from_now).or_else(|| time::now().checked_add(for_ever))
 }
 
-/// `None` if the kernel would not take it for one.
+/// Converts a timespec. Returns `None` if the kernel would refuse it.
 pub(crate) fn duration(time: &timespec) -> Option<Duration> {
     let nanos = u32::try_from(time.tv_nsec).ok().filter(|&nanos| nanos < 1_000_000_000)?;
     Some(Duration::new(u64::try_from(time.tv_sec).ok()?, nanos))

@@ -1,4 +1,4 @@
-//! Sleeping and yielding.
+//! Defines the hooks that sleep and yield.
 
 use std::ptr;
 
@@ -23,7 +23,7 @@ pub(crate) const SYMBOLS: &[Symbol] = &[
 ];
 
 /// # Safety
-/// As for libc's `clock_nanosleep`.
+/// The conditions of libc's `clock_nanosleep` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn clock_nanosleep(
     clock: clockid_t,
@@ -32,26 +32,29 @@ unsafe extern "C" fn clock_nanosleep(
     remain: *mut timespec,
 ) -> c_int {
     if in_fiber(Probe::Sleep) {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         if let Some(deadline) = unsafe { sleeping::deadline(clock, flags, request) } {
             let errno = Errno::save();
             // std splits a sleep that one call cannot express, such as that of `Duration::MAX`.
             // SAFETY: the request has just been read.
             let is_continued = unsafe { (*request).tv_sec } == libc::time_t::MAX;
-            // No caller expects an error other than a signal's.
+            // A sleep that ends early reports success, because callers expect no error except that
+            // of a signal.
             let _ = fiber::sleep::sleep_until(deadline, is_continued);
             return errno.finish(Ok(0), 0);
         }
     }
-    // SAFETY: the caller's promise. This call alone reports its error as the value.
+    // SAFETY: the caller meets this function's conditions. This call alone reports its error as the
+    // value.
     -(unsafe { sys::clock_nanosleep_raw(clock, flags, request, remain) }) as c_int
 }
 
 /// # Safety
-/// As for libc's `nanosleep`.
+/// The conditions of libc's `nanosleep` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn nanosleep(request: *const timespec, remain: *mut timespec) -> c_int {
-    // SAFETY: the caller's promise. Linux measures nanosleep by the monotonic clock.
+    // SAFETY: the caller meets this function's conditions. Linux measures nanosleep by the
+    // monotonic clock.
     match unsafe { clock_nanosleep(libc::CLOCK_MONOTONIC, 0, request, remain) } {
         0 => 0,
         error => plain(-(error as isize)) as c_int,

@@ -28,14 +28,14 @@ use crate::hook::stream::vectors::MOST;
 use crate::net::op::{self, Stop};
 use crate::sys;
 
-/// How the part of a transfer that a descriptor has is waited for.
+/// How a transfer waits for one of its two descriptors.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// By looking first. It blocks.
+    /// A blocking socket. The fiber waits until it is ready before each call.
     Socket,
-    /// By a flag that forbids waiting.
+    /// A pipe. A flag keeps the call from waiting.
     Pipe,
-    /// Not at all: a file, or a socket with `O_NONBLOCK`.
+    /// A file, or a socket with `O_NONBLOCK`, which needs no wait.
     Ready,
 }
 
@@ -49,7 +49,8 @@ impl End {
     }
 }
 
-/// Whether a transfer between these is for [`splice`] and [`sendfile`]; if not, it is plain.
+/// Whether [`splice`] and [`sendfile`] handle a transfer between these descriptors. Other transfers
+/// are plain calls.
 pub(crate) fn is_candidate_pair(from: RawFd, to: RawFd) -> bool {
     is_candidate(from) && is_candidate(to) && backoff::may_yield()
 }
@@ -77,13 +78,14 @@ pub(crate) fn splice(
         let outcome = make_ready(from, to, ends, &mut deadlines)
             .and_then(|()| op::check(call(part, flags | libc::SPLICE_F_NONBLOCK)));
         match outcome {
-            // Nothing more is there; or not as much as there was room for, which comes to the same.
+            // A short transfer ends the call, because the source has no more data or the target has
+            // no more room.
             Ok(count) if count < part => return done(moved + count),
             Ok(count) if moved + count == length || ends.1 != End::Socket => return done(moved + count),
             Ok(count) => moved += count,
             Err(Stop::Errno(libc::EINTR)) => {}
             Err(_) if moved > 0 => return done(moved),
-            // The pipe's part would have had to wait.
+            // The pipe was empty or full.
             Err(Stop::Errno(libc::EAGAIN)) if flags & libc::SPLICE_F_NONBLOCK == 0 => {
                 wait_for_pipe(from, to, ends)?;
             }
@@ -92,8 +94,8 @@ pub(crate) fn splice(
     }
 }
 
-/// Whether neither is a pipe: an error, which waits for nothing. What was noted of a descriptor
-/// does not count here.
+/// Whether neither descriptor is a pipe, which is an error that the kernel returns at once. The
+/// recorded kinds may be outdated, so they are not used.
 fn is_without_pipe(from: RawFd, to: RawFd, ends: (End, End)) -> Result<bool, Stop> {
     let is_stream = |fd| Kind::ask(fd).map(|kind| matches!(kind, Kind::Stream { .. }));
     Ok(ends.0 != End::Pipe && ends.1 != End::Pipe && !is_stream(from)? && !is_stream(to)?)
@@ -118,7 +120,8 @@ pub(crate) fn sendfile(to: RawFd, length: usize, call: impl Fn(usize) -> isize) 
         let part = (length - moved).min(part_of(to, end));
         let outcome = until(to, Interest::Write, &mut deadline).and_then(|()| op::check(call(part)));
         match outcome {
-            // The file's end; and a pipe is given what it has room for, once.
+            // The call ends at the end of the file. A pipe gets only one part, which is as much as
+            // it has room for.
             Ok(count) if count < part || end == End::Pipe => return done(moved + count),
             Ok(count) if moved + count == length => return done(length),
             Ok(count) => moved += count,
@@ -129,7 +132,8 @@ pub(crate) fn sendfile(to: RawFd, length: usize, call: impl Fn(usize) -> isize) 
     }
 }
 
-/// A pipe's end for reading is never ready to be written to.
+/// Whether the descriptor is open for writing. The reading end of a pipe would never become
+/// writable.
 fn is_for_writing(fd: RawFd) -> Result<bool, Stop> {
     // SAFETY: F_GETFL reads flags and has no argument.
     let flags = op::check(unsafe { sys::fcntl_raw(fd, libc::F_GETFL, 0) })?;
@@ -191,8 +195,8 @@ fn until(fd: RawFd, interest: Interest, deadline: &mut CallDeadline) -> Result<(
     Ok(())
 }
 
-/// The call found a pipe empty, or full: waits for that one. Not if the user asked the one that
-/// decides not to wait.
+/// Waits for the pipe that the call has found empty or full. Fails with `EAGAIN` instead if the
+/// target is a non-blocking pipe, or if both are pipes and the source is non-blocking.
 fn wait_for_pipe(from: RawFd, to: RawFd, ends: (End, End)) -> Result<(), Stop> {
     let both = ends == (End::Pipe, End::Pipe);
     if both {
@@ -208,25 +212,27 @@ fn wait_for_pipe(from: RawFd, to: RawFd, ends: (End, End)) -> Result<(), Stop> {
         return op::wait(to, Interest::Write, None);
     }
     if ends.0 == End::Ready || ends.1 == End::Ready {
-        // It was the other one: a socket that the user made non-blocking.
+        // The pipe is ready, so the error came from the other descriptor, which is a socket that
+        // the user has made non-blocking.
         return Err(Stop::Errno(libc::EAGAIN));
     }
-    // Another reader or writer was faster, or slower.
+    // Another reader or writer has changed the pipe meanwhile, so the call is retried after a
+    // yield.
     park::yield_uncancelled();
     Ok(())
 }
 
-/// `splice`, plainly.
+/// Makes the plain system call `splice`.
 ///
 /// # Safety
-/// As for libc's `splice`.
+/// The conditions of libc's `splice` apply.
 pub(crate) unsafe fn splice_raw(
     (from, from_offset): (RawFd, *mut libc::loff_t),
     (to, to_offset): (RawFd, *mut libc::loff_t),
     length: usize,
     flags: c_uint,
 ) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe {
         sys::syscall6(
             libc::SYS_splice,
@@ -240,17 +246,17 @@ pub(crate) unsafe fn splice_raw(
     }
 }
 
-/// `tee`, plainly.
+/// Makes the plain system call `tee`.
 pub(crate) fn tee_raw(from: RawFd, to: RawFd, length: usize, flags: c_uint) -> isize {
-    // SAFETY: plain numbers; what is in the pipes is their users'.
+    // SAFETY: the arguments are plain numbers, and the call touches no memory of this process.
     unsafe { sys::syscall6(libc::SYS_tee, from as usize, to as usize, length, flags as usize, 0, 0) }
 }
 
-/// `sendfile`, plainly.
+/// Makes the plain system call `sendfile`.
 ///
 /// # Safety
-/// As for libc's `sendfile`.
+/// The conditions of libc's `sendfile` apply.
 pub(crate) unsafe fn sendfile_raw(to: c_int, from: c_int, offset: *mut libc::off_t, length: usize) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { sys::syscall6(libc::SYS_sendfile, to as usize, from as usize, offset as usize, length, 0, 0) }
 }

@@ -1,4 +1,4 @@
-//! Bytes from one descriptor to another.
+//! Defines the hooks that move bytes from one descriptor to another.
 
 use libc::{c_int, c_uint, loff_t, off_t, size_t, ssize_t};
 
@@ -19,7 +19,7 @@ pub(crate) const SYMBOLS: &[Symbol] = &[
 ];
 
 /// # Safety
-/// As for libc's `splice`.
+/// The conditions of libc's `splice` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn splice(
     from: c_int,
@@ -34,7 +34,7 @@ unsafe extern "C" fn splice(
         return simulated::transfer::decline_copy();
     }
     let call = |length, flags| {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { transfer::splice_raw((from, from_offset), (to, to_offset), length, flags) }
     };
     if !in_fiber(Probe::Other) || !transfer::is_candidate_pair(from, to) {
@@ -45,7 +45,7 @@ unsafe extern "C" fn splice(
 }
 
 /// # Safety
-/// As for libc's `tee`.
+/// The conditions of libc's `tee` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn tee(from: c_int, to: c_int, length: size_t, flags: c_uint) -> ssize_t {
     let call = |length, flags| transfer::tee_raw(from, to, length, flags);
@@ -57,14 +57,14 @@ unsafe extern "C" fn tee(from: c_int, to: c_int, length: size_t, flags: c_uint) 
 }
 
 /// # Safety
-/// As for libc's `sendfile`.
+/// The conditions of libc's `sendfile` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn sendfile(to: c_int, from: c_int, offset: *mut off_t, length: size_t) -> ssize_t {
     #[cfg(feature = "sim-std")]
     if simulated::owns(from) || simulated::owns(to) {
         return simulated::transfer::decline_copy();
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let call = |length| unsafe { transfer::sendfile_raw(to, from, offset, length) };
     if !in_fiber(Probe::Other) || !transfer::is_candidate_pair(from, to) {
         return plain(call(length));
@@ -74,9 +74,9 @@ unsafe extern "C" fn sendfile(to: c_int, from: c_int, offset: *mut off_t, length
 }
 
 /// # Safety
-/// As for libc's `sendfile64`.
+/// The conditions of libc's `sendfile64` apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn sendfile64(to: c_int, from: c_int, offset: *mut off_t, length: size_t) -> ssize_t {
-    // SAFETY: the caller's promise. Offsets have 64 bits either way.
+    // SAFETY: the caller meets this function's conditions. Offsets have 64 bits either way.
     unsafe { sendfile(to, from, offset, length) }
 }

@@ -39,8 +39,8 @@ impl Count {
     }
 }
 
-/// Receives and counts. A receive that nothing wakes goes on when its time is up: that it waited
-/// reports.
+/// Receives, and counts the system calls and the waits. If no event wakes the receive, it goes on
+/// when its time is up, and the count of waits shows that.
 fn receive(fd: RawFd, buffer: &mut [u8], count: &Count) -> Result<usize, Stop> {
     let (start, length) = (buffer.as_mut_ptr(), buffer.len());
     let find_deadline = || {
@@ -98,8 +98,8 @@ fn a_message_costs_one_receive() {
         yield_now();
         drop(client);
         assert_eq!(reader.join().unwrap(), 500);
-        // One in vain, which registers the descriptor; one a message; one for the end of the
-        // stream.
+        // One call finds nothing and registers the descriptor. Each message takes one more call,
+        // and the end of the stream takes the last.
         assert_eq!(count.take().0, 102);
     });
 }
@@ -149,7 +149,7 @@ fn the_end_that_came_with_the_last_bytes_is_seen() {
     });
 }
 
-// Descriptors of std's are closed here, of which the runtime hears through the hook of `close`.
+// This test closes descriptors of std, which the runtime notices only through the hook of `close`.
 #[cfg(feature = "hook")]
 #[test]
 fn the_end_that_comes_after_a_short_receive_wakes() {
@@ -209,7 +209,8 @@ fn what_another_fiber_left_is_received() {
         let_events_arrive(fd);
         client.write_all(b"x").unwrap();
         assert_eq!(receive(fd, &mut [0; 64], &count), Ok(1));
-        // Drained. Another fiber waits, is woken, and leaves most of it.
+        // The socket is drained. Another fiber waits, is woken, and leaves most of the new bytes
+        // unread.
         let other = spawn_local(move || receive(fd, &mut [0; 2], &Count::default()));
         yield_now();
         client.write_all(b"abcdef").unwrap();

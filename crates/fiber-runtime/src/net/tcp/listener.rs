@@ -14,8 +14,8 @@ use crate::net::endpoint::Endpoint;
 use crate::net::macros::{impl_fd, impl_nonblocking};
 use crate::net::options::inet;
 
-/// Connections that the kernel completes before they are accepted; it refuses or delays what is
-/// beyond.
+/// The most connections that the kernel completes before they are accepted. It refuses or delays
+/// further ones.
 const BACKLOG: libc::c_int = 1024;
 
 /// A socket that accepts TCP connections. See [`crate::net`] for how its calls wait.
@@ -25,10 +25,10 @@ pub struct TcpListener {
 }
 
 impl TcpListener {
-    /// Listens on the first of the addresses that can be had. Port 0 is any free port.
+    /// Listens on the first of the addresses that can be bound. Port 0 is any free port.
     ///
     /// # Errors
-    /// The last address's error if none can be had.
+    /// Returns the error of the last address if none can be bound.
     pub fn bind(addresses: impl ToSocketAddrs) -> io::Result<Self> {
         let endpoint =
             first_that_works(addresses, |address| Endpoint::listen(&SockAddr::from(*address), BACKLOG))?;
@@ -38,7 +38,7 @@ impl TcpListener {
     /// Takes over a listener of `std::net`, and makes it non-blocking.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn from_std(listener: std::net::TcpListener) -> io::Result<Self> {
         let endpoint = Endpoint::new(OwnedFd::from(listener));
         endpoint.set_nonblocking(true)?;
@@ -48,10 +48,11 @@ impl TcpListener {
     /// Waits for a connection.
     ///
     /// # Errors
-    /// The connection's own failures and shortages of this process (`EMFILE`, which is reported
-    /// after a millisecond, so that no loop is hot): a server goes on accepting, as
-    /// [`crate::net::Acceptor`] does. `ErrorKind::TimedOut` at the deadline,
-    /// `ErrorKind::InvalidInput` after [`TcpListener::shutdown`].
+    /// Fails if the new connection has failed, or if this process is short of resources. `EMFILE`
+    /// is reported only after a millisecond, so that a loop does not spin. A server should go on
+    /// accepting after these errors, as [`crate::net::Acceptor`] does. Fails with
+    /// `ErrorKind::TimedOut` at the deadline, and with `ErrorKind::InvalidInput` after
+    /// [`TcpListener::shutdown`].
     pub fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         let (endpoint, address) = self.endpoint.accept()?;
         Ok((TcpStream::new(endpoint), inet(&address)?))
@@ -82,7 +83,7 @@ impl TcpListener {
         std::iter::repeat_with(|| self.accept().map(|(stream, _)| stream))
     }
 
-    /// Until when `accept` may wait; `None` is for ever.
+    /// Sets until when `accept` may wait. `None` is for ever.
     pub fn set_deadline(&self, deadline: Option<Instant>) {
         self.endpoint.read_limit.set_deadline(deadline);
     }
@@ -90,7 +91,7 @@ impl TcpListener {
     /// The address of this socket, with the port that was found for port 0.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.endpoint.local_addr()
     }
@@ -98,7 +99,7 @@ impl TcpListener {
     /// Another handle on the same socket.
     ///
     /// # Errors
-    /// None; the signature is that of `std::net`.
+    /// Never fails. It returns a `Result` only to match `std::net`.
     pub fn try_clone(&self) -> io::Result<Self> {
         Ok(Self { endpoint: Arc::clone(&self.endpoint) })
     }
@@ -106,7 +107,7 @@ impl TcpListener {
     /// Stops listening, for all handles: `accept` fails from now on, also where it waits already.
     ///
     /// # Errors
-    /// `ErrorKind::NotConnected` if it has been shut down before.
+    /// Fails with `ErrorKind::NotConnected` if it has been shut down before.
     pub fn shutdown(&self) -> io::Result<()> {
         self.endpoint.shutdown(Shutdown::Both)
     }

@@ -35,7 +35,7 @@ impl TcpSocket {
     /// A socket for IPv4 addresses.
     ///
     /// # Errors
-    /// The process has too many descriptors open.
+    /// Fails if the process has too many descriptors open.
     pub fn new_v4() -> io::Result<Self> {
         Self::new(Domain::IPV4)
     }
@@ -43,7 +43,7 @@ impl TcpSocket {
     /// A socket for IPv6 addresses.
     ///
     /// # Errors
-    /// The process has too many descriptors open, or the machine has no IPv6.
+    /// Fails if the process has too many descriptors open, or the machine has no IPv6.
     pub fn new_v6() -> io::Result<Self> {
         Self::new(Domain::IPV6)
     }
@@ -55,7 +55,7 @@ impl TcpSocket {
     /// Lets the address be bound although connections of its last user linger (`SO_REUSEADDR`).
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn set_reuse_address(&self, reuse: bool) -> io::Result<()> {
         self.endpoint.set_reuse_address(reuse)
     }
@@ -64,7 +64,7 @@ impl TcpSocket {
     /// among them by a hash of their addresses (`SO_REUSEPORT`).
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn set_reuse_port(&self, reuse: bool) -> io::Result<()> {
         self.endpoint.set_reuse_port(reuse)
     }
@@ -72,7 +72,7 @@ impl TcpSocket {
     /// Gives the socket its own address. Port 0 is any free port.
     ///
     /// # Errors
-    /// The address is in use, or not this machine's.
+    /// Fails if the address is in use, or not this machine's.
     pub fn bind(&self, address: SocketAddr) -> io::Result<()> {
         self.endpoint.bind(&SockAddr::from(address))
     }
@@ -80,7 +80,7 @@ impl TcpSocket {
     /// Listens, with room for `backlog` connections that wait to be accepted.
     ///
     /// # Errors
-    /// Another socket listens at the address.
+    /// Fails if another socket listens at the address.
     pub fn listen(self, backlog: u32) -> io::Result<TcpListener> {
         self.endpoint.start_listening(backlog.try_into().unwrap_or(libc::c_int::MAX))?;
         Ok(TcpListener { endpoint: Arc::new(self.endpoint) })
@@ -89,7 +89,7 @@ impl TcpSocket {
     /// Connects to `address` before `deadline`; `None` is for ever.
     ///
     /// # Errors
-    /// As [`TcpStream::connect_deadline`].
+    /// Fails as [`TcpStream::connect_deadline`] does.
     pub fn connect(self, address: SocketAddr, deadline: Option<Instant>) -> io::Result<TcpStream> {
         self.endpoint.connect_to(&SockAddr::from(address), deadline)?;
         Ok(TcpStream::new(self.endpoint))

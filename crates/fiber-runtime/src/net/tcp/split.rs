@@ -24,7 +24,7 @@ impl ReadHalf {
     /// The address of the other side.
     ///
     /// # Errors
-    /// The connection is gone.
+    /// Fails if the connection is gone.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.endpoint.peer_addr()
     }
@@ -32,7 +32,7 @@ impl ReadHalf {
     /// Receives without taking: the next read sees the same bytes.
     ///
     /// # Errors
-    /// As for reading.
+    /// Fails as a read does.
     pub fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
         self.endpoint.recv(buffer, libc::MSG_PEEK)
     }
@@ -40,7 +40,7 @@ impl ReadHalf {
     /// Ends one direction or both of the whole connection. Fibers that wait in that direction wake.
     ///
     /// # Errors
-    /// `ErrorKind::NotConnected` if the connection is gone.
+    /// Fails with `ErrorKind::NotConnected` if the connection is gone.
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         self.endpoint.shutdown(how)
     }
@@ -52,7 +52,7 @@ impl WriteHalf {
     /// The address of the other side.
     ///
     /// # Errors
-    /// The connection is gone.
+    /// Fails if the connection is gone.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.endpoint.peer_addr()
     }
@@ -60,7 +60,7 @@ impl WriteHalf {
     /// Ends one direction or both of the whole connection. Fibers that wait in that direction wake.
     ///
     /// # Errors
-    /// `ErrorKind::NotConnected` if the connection is gone.
+    /// Fails with `ErrorKind::NotConnected` if the connection is gone.
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         self.endpoint.shutdown(how)
     }

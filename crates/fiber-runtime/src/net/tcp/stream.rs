@@ -26,21 +26,22 @@ pub struct TcpStream {
 
 impl TcpStream {
     /// Connects to the first of the addresses that answers. Several are tried a quarter of a second
-    /// apart, or as soon as the one before has failed, IPv6 and IPv4 in turns (RFC 8305): one that
-    /// leads nowhere does not hold up the others.
+    /// apart, or as soon as the one before has failed, IPv6 and IPv4 in turns (RFC 8305): an
+    /// address that does not answer does not hold up the others.
     ///
     /// # Errors
-    /// If none accepts: the error of the only one, or [`crate::net::ConnectError`] with those of
-    /// all, of the last one's kind. The kernel gives up on an address that does not answer after
-    /// some minutes.
+    /// Fails if no address accepts. With one address, the error is that of its attempt. With
+    /// several, it is a [`crate::net::ConnectError`] with all their errors, and has the kind of the
+    /// last one. The kernel gives up on an address that does not answer after some minutes.
     pub fn connect(addresses: impl ToSocketAddrs) -> io::Result<Self> {
         Self::connect_until(addresses, None)
     }
 
-    /// As [`TcpStream::connect`], name lookup and all, before `deadline`; `None` is for ever.
+    /// Works as [`TcpStream::connect`], but ends at `deadline`, also during the name lookup. `None`
+    /// is for ever.
     ///
     /// # Errors
-    /// As [`TcpStream::connect`], and `ErrorKind::TimedOut` at the deadline.
+    /// Fails as [`TcpStream::connect`] does, and with `ErrorKind::TimedOut` at the deadline.
     pub fn connect_until(addresses: impl ToSocketAddrs, deadline: Option<Instant>) -> io::Result<Self> {
         let addresses = bounded(deadline, || addresses.to_socket_addrs())?;
         first_to_answer(addresses, deadline).map(Self::new)
@@ -49,7 +50,7 @@ impl TcpStream {
     /// Connects to `address` within `timeout`.
     ///
     /// # Errors
-    /// `ErrorKind::TimedOut`, or why the connection was refused.
+    /// Fails with `ErrorKind::TimedOut`, or with the reason why the connection was refused.
     pub fn connect_timeout(address: &SocketAddr, timeout: Duration) -> io::Result<Self> {
         Self::connect_deadline(address, time::now().checked_add(timeout))
     }
@@ -57,12 +58,12 @@ impl TcpStream {
     /// Connects to `address` before `deadline`; `None` is for ever.
     ///
     /// # Errors
-    /// As [`TcpStream::connect_timeout`].
+    /// Fails as [`TcpStream::connect_timeout`] does.
     pub fn connect_deadline(address: &SocketAddr, deadline: Option<Instant>) -> io::Result<Self> {
         Endpoint::connect(&SockAddr::from(*address), deadline).map(Self::new)
     }
 
-    /// Takes over a connection of `std::net`. Its own timeouts do not count here.
+    /// Takes over a connection of `std::net`. Timeouts that were set on it have no effect here.
     pub fn from_std(stream: std::net::TcpStream) -> Self {
         Self::from(OwnedFd::from(stream))
     }
@@ -74,19 +75,19 @@ impl TcpStream {
     /// Another handle on the same connection, with the same limits.
     ///
     /// # Errors
-    /// None; the signature is that of `std::net`.
+    /// Never fails. It returns a `Result` only to match `std::net`.
     pub fn try_clone(&self) -> io::Result<Self> {
         Ok(Self { endpoint: Arc::clone(&self.endpoint) })
     }
 
-    /// One handle for a fiber that reads, one for a fiber that writes.
+    /// Splits the stream into a handle for a fiber that reads, and one for a fiber that writes.
     pub fn into_split(self) -> (ReadHalf, WriteHalf) {
         (ReadHalf { endpoint: Arc::clone(&self.endpoint) }, WriteHalf { endpoint: self.endpoint })
     }
 
     /// Appends what has arrived to `buffer`, up to `max` bytes, and waits for it like a read. The
-    /// memory is not written before: a large buffer that is read into costs no more than what
-    /// arrives. `Ok(0)` is the end of the stream.
+    /// spare memory is not zeroed first, so a large buffer costs no more than the bytes that
+    /// arrive. `Ok(0)` is the end of the stream.
     ///
     /// ```
     /// # use fiber_runtime::net::{TcpListener, TcpStream};
@@ -103,23 +104,23 @@ impl TcpStream {
     /// ```
     ///
     /// # Errors
-    /// As a read.
+    /// Fails as a read does.
     #[inline]
     pub fn read_append(&self, buffer: &mut Vec<u8>, max: usize) -> io::Result<usize> {
-        // The kernel would wait for a byte to put nowhere.
+        // A read without room returns at once. The kernel would wait for a byte first.
         if max == 0 {
             return Ok(0);
         }
         self.endpoint.recv_append(buffer, max, &mut [])
     }
 
-    /// As [`read_append`](Self::read_append); what comes after the `max` bytes goes into `rest`, in
-    /// the same system call. The result counts both: what exceeds `max` is in `rest`.
+    /// Works as [`read_append`](Self::read_append); what comes after the `max` bytes goes into
+    /// `rest`, in the same system call. The result counts both: what exceeds `max` is in `rest`.
     ///
     /// # Errors
-    /// As a read.
+    /// Fails as a read does.
     pub fn read_append_and(&self, buffer: &mut Vec<u8>, max: usize, rest: &mut [u8]) -> io::Result<usize> {
-        // The kernel would wait for a byte to put nowhere.
+        // A read without room returns at once. The kernel would wait for a byte first.
         if max == 0 && rest.is_empty() {
             return Ok(0);
         }
@@ -129,7 +130,8 @@ impl TcpStream {
     /// Writes what the socket takes now, of several buffers in order, and never waits for it.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] if it takes nothing now; else as a write.
+    /// Fails with [`io::ErrorKind::WouldBlock`] if the socket takes nothing now, and otherwise as a
+    /// write does.
     pub fn try_write_vectored(&self, buffers: &[io::IoSlice<'_>]) -> io::Result<usize> {
         self.endpoint.try_send_vectored(buffers)
     }
@@ -137,7 +139,7 @@ impl TcpStream {
     /// The address of the other side.
     ///
     /// # Errors
-    /// The connection is gone.
+    /// Fails if the connection is gone.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.endpoint.peer_addr()
     }
@@ -145,7 +147,7 @@ impl TcpStream {
     /// The address of this side.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.endpoint.local_addr()
     }
@@ -153,7 +155,7 @@ impl TcpStream {
     /// Ends one direction or both, for all handles. Fibers that wait in that direction wake.
     ///
     /// # Errors
-    /// `ErrorKind::NotConnected` if the connection is gone.
+    /// Fails with `ErrorKind::NotConnected` if the connection is gone.
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         self.endpoint.shutdown(how)
     }
@@ -161,7 +163,7 @@ impl TcpStream {
     /// Receives without taking: the next read sees the same bytes.
     ///
     /// # Errors
-    /// As for reading.
+    /// Fails as a read does.
     pub fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
         self.endpoint.recv(buffer, libc::MSG_PEEK)
     }
@@ -189,7 +191,7 @@ impl TcpStream {
     /// Sends small writes at once (true) or lets the kernel gather them (`TCP_NODELAY`).
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
         self.endpoint.set_tcp_nodelay(nodelay)
     }
@@ -197,36 +199,36 @@ impl TcpStream {
     /// Whether small writes are sent at once.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn nodelay(&self) -> io::Result<bool> {
         self.endpoint.tcp_nodelay()
     }
 
-    /// How many bytes the kernel takes before it has sent them (`TCP_NOTSENT_LOWAT`); a write waits
-    /// while there are more. What is written later waits behind these, so a connection that carries
-    /// urgent bytes beside many others keeps them few. Without a limit it is the send buffer's, up
-    /// to megabytes.
+    /// Sets how many unsent bytes the kernel takes (`TCP_NOTSENT_LOWAT`). A write waits while there
+    /// are more. Later bytes queue after the unsent ones, so a connection that mixes urgent bytes
+    /// with bulk data should set a low limit. Without a limit, the whole send buffer may fill,
+    /// which has up to megabytes.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn set_unsent_limit(&self, bytes: u32) -> io::Result<()> {
         self.endpoint.set_tcp_notsent_lowat(bytes)
     }
 
-    /// Asks a silent peer for a sign of life after `idle`, and again every `interval`; after nine
-    /// without an answer the connection fails (`SO_KEEPALIVE`). `None` does not ask. Whole seconds
-    /// count.
+    /// Turns TCP keepalive on (`SO_KEEPALIVE`), or off with `None`. A silent peer is probed after
+    /// `idle`, and again every `interval`. After nine probes without an answer, the connection
+    /// fails. Only whole seconds count.
     ///
     /// # Errors
-    /// Less than a second, or more than the kernel takes (32767 seconds).
+    /// Fails for a time of less than a second, or of more than the kernel takes (32767 seconds).
     pub fn set_keepalive(&self, idle_and_interval: Option<(Duration, Duration)>) -> io::Result<()> {
         self.endpoint.set_keepalive(idle_and_interval)
     }
 
-    /// Whether a silent peer is asked for a sign of life.
+    /// Returns whether TCP keepalive is on.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn keepalive(&self) -> io::Result<bool> {
         self.endpoint.keepalive()
     }
@@ -237,7 +239,7 @@ impl TcpStream {
     /// worker.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn set_linger(&self, linger: Option<Duration>) -> io::Result<()> {
         self.endpoint.set_linger(linger)
     }
@@ -245,7 +247,7 @@ impl TcpStream {
     /// Returns how long the end of the stream waits until its bytes are sent.
     ///
     /// # Errors
-    /// The kernel's, which a living socket does not have.
+    /// Returns the error of the system call, which is not expected for an open socket.
     pub fn linger(&self) -> io::Result<Option<Duration>> {
         self.endpoint.linger()
     }

@@ -26,17 +26,17 @@ impl<T> Sender<T> {
     /// Waits until there is room and keeps it for one value.
     ///
     /// # Errors
-    /// The receivers are gone.
+    /// Fails if the receivers are gone.
     pub fn reserve(&self) -> Result<Room<'_, T>, SendError<()>> {
         let mut arm = self.reserve_arm();
         select::first(Order::Biased, &mut [&mut arm]);
         arm.into_outcome()
     }
 
-    /// As [`Sender::reserve`], at most until `deadline`.
+    /// Works as [`Sender::reserve`], at most until `deadline`.
     ///
     /// # Errors
-    /// The receivers are gone or there was no room in time.
+    /// Fails if the receivers are gone or there was no room in time.
     pub fn reserve_until(&self, deadline: Instant) -> Result<Room<'_, T>, SendTimeoutError<()>> {
         let mut arm = self.reserve_arm();
         match select::first_until(Order::Biased, &mut [&mut arm], deadline) {
@@ -48,7 +48,7 @@ impl<T> Sender<T> {
     /// Keeps room for one value if there is any now.
     ///
     /// # Errors
-    /// There is no room or no receiver.
+    /// Fails if there is no room or no receiver.
     pub fn try_reserve(&self) -> Result<Room<'_, T>, TrySendError<()>> {
         let mut arm = self.reserve_arm();
         match select::first_now(Order::Biased, &mut [&mut arm]) {
@@ -68,7 +68,7 @@ impl<T> Room<'_, T> {
     /// Sends the value without waiting.
     ///
     /// # Errors
-    /// The receivers are gone meanwhile.
+    /// Fails if the receivers are gone meanwhile.
     pub fn send(self, value: T) -> Result<(), SendError<T>> {
         // The value takes the room, so that nothing is left to give back.
         let room = ManuallyDrop::new(self);

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-/// The receivers are gone; here is the value.
+/// The error of a send after the receivers are gone. It contains the value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct SendError<T>(pub T);
 
-/// Why a value was not sent at once; here it is.
+/// Why a value was not sent at once. Each variant contains the value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum TrySendError<T> {
     /// There is no room now.
@@ -15,7 +15,7 @@ pub enum TrySendError<T> {
     Closed(T),
 }
 
-/// Why a value was not sent in time; here it is.
+/// Why a value was not sent in time. Each variant contains the value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum SendTimeoutError<T> {
     /// There was no room until the deadline.
@@ -81,7 +81,7 @@ impl<T> SendTimeoutError<T> {
     }
 }
 
-// By hand, so that they need nothing of `T`.
+// These traits are implemented by hand, so that they need no bounds on `T`.
 
 impl<T> fmt::Display for SendError<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -4,17 +4,18 @@ use std::iter::FusedIterator;
 
 use super::Receiver;
 
-/// The values of a channel, each waited for, until the channel is closed and socket_buffer. See
-/// [`Receiver::iter`].
+/// Iterates over the values of a channel, and waits for each, until the channel is closed and
+/// empty. See [`Receiver::iter`].
 #[derive(Debug)]
 pub struct Iter<'a, T>(&'a Receiver<T>);
 
-/// As [`Iter`], with the receiver in it: the channel has one receiver fewer when the loop ends.
+/// Works as [`Iter`], but owns the receiver. So the channel has one receiver fewer when the loop
+/// ends.
 #[derive(Debug)]
 pub struct IntoIter<T>(Receiver<T>);
 
 impl<T> Receiver<T> {
-    /// Receives until the channel is closed and socket_buffer, waiting for each value.
+    /// Receives until the channel is closed and empty, waiting for each value.
     ///
     /// ```
     /// use fiber_runtime::sync::channel;
@@ -49,7 +50,7 @@ impl<T> Iterator for IntoIter<T> {
     }
 }
 
-// A channel that is closed and socket_buffer stays so.
+// A channel that is closed and empty stays so.
 impl<T> FusedIterator for Iter<'_, T> {}
 impl<T> FusedIterator for IntoIter<T> {}
 

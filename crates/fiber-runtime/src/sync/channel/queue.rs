@@ -16,8 +16,8 @@ const CHUNK: usize = 256;
 pub(super) struct Queue<T> {
     front: VecDeque<T>,
     rest: VecDeque<VecDeque<T>>,
-    /// An empty chunk kept back, so that a queue that swings around a multiple of a chunk allocates
-    /// nothing.
+    /// An empty chunk that is kept for reuse, so that a queue whose length swings around a multiple
+    /// of a chunk allocates nothing.
     spare: Option<VecDeque<T>>,
     len: usize,
 }

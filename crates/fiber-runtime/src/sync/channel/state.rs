@@ -4,9 +4,9 @@ use super::queue::Queue;
 use crate::sync::wait::{WaitList, Wakes, Wakeup};
 
 /// # Invariants
-/// Senders wait only while the queue is full, receivers only while nothing is there that is not
-/// promised. If receivers wait, every value in the queue was announced to one that is on its way. A
-/// value that is handed over is in no queue.
+/// Senders wait only while the queue is full, and receivers only while every queued value is
+/// reserved. If receivers wait, each queued value has been announced to a receiver that has been
+/// woken. A value that is handed over directly is in no queue.
 pub(super) struct State<T> {
     pub(super) queue: Queue<T>,
     pub(super) capacity: usize,
@@ -14,11 +14,11 @@ pub(super) struct State<T> {
     pub(super) receivers: usize,
     /// The receivers are gone or want no more.
     pub(super) closed: bool,
-    /// How many of the queued values are kept for receivers that were passed over and are on their
-    /// way.
+    /// The number of queued values that are reserved for woken receivers, which had lost an earlier
+    /// value to a newcomer.
     pub(super) promised: usize,
-    /// How much room is kept for senders that were granted it and are on their way with their
-    /// values.
+    /// The room that is reserved for senders which have been granted it, and have not sent their
+    /// values yet.
     pub(super) granted: usize,
     pub(super) sending: WaitList<Offer<T>>,
     pub(super) receiving: WaitList<Want<T>>,
@@ -40,23 +40,23 @@ pub(super) enum Offer<T> {
 
 /// The entry of a waiting receiver in the queue.
 pub(super) enum Want<T> {
-    /// The next value, from the sender that has one.
+    /// The receiver wants the next value directly from its sender.
     Value,
-    /// Here it is.
+    /// A sender has handed this value to the receiver.
     Handed(T),
-    /// The news that a value is there. It stays in the queue, for the receiver may yet do something
-    /// else (`select!`).
+    /// The receiver wants to be notified that a value is there. The value stays in the queue,
+    /// because the receiver may still choose another arm (`select!`).
     News(Turn),
 }
 
 impl<T> Default for Want<T> {
-    /// The request of a caller that has just come and may yet do something else.
+    /// Returns the request of a newly arrived receiver that may still choose another arm.
     fn default() -> Self {
         Want::News(Turn::default())
     }
 }
 
-/// The standing of a receiver that waits for news.
+/// The state of a receiver that waits to be notified of a value.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Turn {
     /// It was woken before and came too late: a newcomer had taken the value.
@@ -77,7 +77,7 @@ impl<T> State<T> {
         self.queue.len() - self.promised
     }
 
-    /// After the last value: closed for receivers.
+    /// Whether the channel is closed and has no values left.
     #[inline]
     pub(super) fn is_drained(&self) -> bool {
         self.queue.is_empty() && (self.senders == 0 || self.closed)
@@ -94,8 +94,8 @@ impl<T> State<T> {
         self.announce()
     }
 
-    /// There is a value that any receiver may take: gives it to the first receiver, or notifies it.
-    /// One that was passed over gets a promise, so that it is not passed over for ever.
+    /// Gives an unreserved value to the first receiver, or notifies that receiver. A receiver that
+    /// has lost a value to a newcomer before gets this one reserved, so that it does not starve.
     pub(super) fn announce(&mut self) -> Option<Wakeup> {
         match self.receiving.front()? {
             want @ Want::Value => *want = Want::Handed(self.queue.pop().expect("a value is available")),
@@ -117,7 +117,8 @@ impl<T> State<T> {
             out(self.queue.pop().expect("a value is there for each that is available"));
         }
         self.admit(wakes);
-        // Others may wait although everything had been sent: what was left was promised.
+        // Other receivers may wait although the channel is closed, because the last values were
+        // reserved. They are woken when those are gone.
         if self.is_drained() {
             self.receiving.notify_all(wakes);
         }

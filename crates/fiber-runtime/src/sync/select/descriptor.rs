@@ -1,5 +1,5 @@
-//! Arms that become ready with a descriptor: `poll(2)` is the judge, the reactor says when to ask
-//! again.
+//! Arms that become ready with a descriptor. `poll(2)` decides whether it is ready, and the reactor
+//! says when to ask again.
 
 use std::cell::Cell;
 use std::io;
@@ -16,15 +16,14 @@ use crate::engine::scheduler::simulated::SimState;
 use crate::engine::scheduler::worker::Worker;
 
 /// Ready when reading from `socket` would not wait: bytes, a connection, the end of the stream, or
-/// an error to collect. What is read may still come to nothing if another reader is faster, and
-/// then waits.
+/// an error to collect. If another reader is faster, the read may still have to wait.
 ///
 /// In a simulation this works for TCP. Any other descriptor that is not ready at once is an error.
 pub fn readable(socket: &impl AsFd) -> impl Operation<Outcome = io::Result<()>> {
     Readiness::new(socket.as_fd(), Interest::Read)
 }
 
-/// As [`readable`], but without a system call if the last read of this worker has emptied the
+/// Works as [`readable`], but without a system call if the last read of this worker has emptied the
 /// socket. Input then counts only once the worker has polled for events.
 #[doc(hidden)]
 pub fn new_input(socket: &impl AsFd) -> impl Operation<Outcome = io::Result<()>> {
@@ -40,7 +39,7 @@ pub fn writable(socket: &impl AsFd) -> impl Operation<Outcome = io::Result<()>> 
 pub(super) struct Readiness<'a> {
     fd: BorrowedFd<'a>,
     interest: Interest,
-    /// See [`new_input`].
+    /// Whether the arm skips `poll` for a socket that is known to be empty. See [`new_input`].
     trusts_reactor: bool,
     /// The place of the fiber in the reactor, between `enter` and `leave`.
     waiter: Cell<Option<IoWaiter>>,

@@ -7,7 +7,7 @@ use super::{Operation, Selectable};
 use crate::engine::fiber::JoinHandle;
 
 struct Finished<'a, T> {
-    /// Borrowed alone: one at a time may wait for a fiber's end.
+    /// The borrow is exclusive, because only one waiter at a time may wait for a fiber's end.
     handle: &'a mut JoinHandle<T>,
     enrolled: Cell<bool>,
 }

@@ -1,5 +1,5 @@
-//! The arm of whatever keeps its waiters in a [`WaitList`]: channels, notifications, watched
-//! values.
+//! The arm for every type that keeps its waiters in a [`WaitList`], such as channels, notifications
+//! and watched values.
 
 use std::cell::Cell;
 
@@ -36,7 +36,7 @@ pub(in crate::sync) trait Queued {
         wakes: &mut Wakes,
     ) -> Look<Self::Found, Self::Payload>;
 
-    /// The notification will not be used.
+    /// Passes on a notification that the arm will not use.
     fn pass_on(&self, state: &mut Self::State, held: Self::Payload, wakes: &mut Wakes);
 
     /// The rest of the operation, outside the lock.
@@ -82,8 +82,8 @@ impl<Q: Queued> ListArm<Q> {
                 Look::Front(payload) => (payload, true),
             };
             if let Some(caller) = caller {
-                // SAFETY: the caller's promise; `leave` below is called with this list and under
-                // this lock.
+                // SAFETY: the caller meets this function's conditions; `leave` below is called with
+                // this list and under this lock.
                 unsafe { self.select_node.sit(self.operation.list(state), &caller.0, payload, at_front) };
             }
             None
@@ -102,7 +102,7 @@ impl<Q: Queued> super::Arm for ListArm<Q> {
     }
 
     unsafe fn enter(&self, caller: &Caller) -> bool {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { self.look(Some(caller)) }
     }
 

@@ -1,5 +1,6 @@
-//! The syntax of `select!`: the arms become locals, one call chooses, the chosen one's outcome
-//! leaves their scope, and only then runs its body, to which nothing is borrowed any more.
+//! The syntax of `select!`. The arms become local variables, and one call chooses among them. The
+//! chosen arm's outcome leaves their scope before its body runs, so the body finds nothing
+//! borrowed.
 
 /// Waits for several operations and runs the body of the one that happens.
 ///
@@ -53,7 +54,8 @@ macro_rules! __select_arms {
         let branch = $crate::__select_choose!($order first_now [] $($done)*);
         $crate::__select_bodies!(branch ($body) $($done)*)
     }};
-    // No pattern: before the rules with one, which would take `after(d)` for a pattern.
+    // This rule for an arm without a pattern comes first, because the rules with a pattern would
+    // take `after(d)` for one.
     ($order:ident $done:tt $op:ident ($($args:tt)*) => $($rest:tt)*) => {
         $crate::__select_body!($order $done [_] [$op ($($args)*)] [] $($rest)*)
     };
@@ -86,8 +88,8 @@ macro_rules! __select_body {
     };
 }
 
-/// Makes the arms, each a local (hygiene distinguishes them), and chooses. The outcome of the
-/// chosen one is the value, as deep in `Branch::Other` as its arm is far down.
+/// Creates the arms as local variables, which hygiene keeps apart, and chooses one. The result is
+/// its outcome, nested in one `Branch::Other` for each arm before it.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __select_choose {

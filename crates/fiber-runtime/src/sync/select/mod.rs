@@ -48,12 +48,12 @@
 //! # What holds
 //! - **One arm happens.** The others lose nothing: no value is taken from a channel that was not
 //!   chosen, the value expression of a `send` is evaluated only when there is room for it, and a
-//!   notification that was on its way to an arm that did not happen goes to the next in line. The
-//!   same when the fiber is cancelled.
+//!   notification that was on its way to an arm that did not happen goes to the next in line. That
+//!   also holds when the fiber is cancelled.
 //! - **The choice is fair**: among arms that are ready, every one of `n` has a chance of at least
 //!   one in `n`, drawn from the seed in a simulation. `select! { biased; ... }` looks from the top
 //!   instead, so an arm that is always ready starves those below it.
-//! - **Waiting is in line** with plain waits: first come, first served.
+//! - **Arms wait in the same queues** as plain waits: first come, first served.
 //! - **Nothing is allocated** and no arm costs anything after the call: arms live on the caller's
 //!   stack. An arm that is ready costs a look at each arm before it.
 //! - It works in fibers, in plain threads and, but for descriptors other than TCP, in simulations.
@@ -121,7 +121,7 @@ pub trait Operation: Selectable {
     /// The outcome of an operation that [`first`] has chosen.
     ///
     /// # Panics
-    /// If it was not chosen.
+    /// Panics if it was not chosen.
     fn into_outcome(self) -> Self::Outcome;
 }
 
@@ -142,7 +142,7 @@ pub enum Branch<A, B> {
     Other(B),
 }
 
-/// The seam between [`first`] and what can be selected. Not nameable outside the crate, so no other
+/// The interface between [`first`] and the arms. It cannot be named outside the crate, so no other
 /// code calls `enter`.
 mod arm {
     use std::os::fd::RawFd;
@@ -169,21 +169,22 @@ mod arm {
         /// Does the operation if it can be done now, and keeps the outcome.
         fn attempt(&self) -> bool;
 
-        /// As `attempt`; if nothing can be done, `caller` is woken as soon as it is worth another
-        /// look. Called again for another look.
+        /// Works as `attempt`. If the operation cannot be done now, `caller` is woken as soon as it
+        /// may be possible. The caller then calls this again.
         ///
         /// # Safety
         /// The arm stays where it is, alive, until the same fiber or thread calls `leave`.
         unsafe fn enter(&self, caller: &Caller) -> bool;
 
-        /// After `enter`: whether it is worth another look.
+        /// Returns whether the arm has been woken since `enter`, so that its operation may be
+        /// possible.
         fn is_woken(&self) -> bool;
 
-        /// `caller` is not to be woken any more. What the arm was woken for and did not use goes to
-        /// the next in line.
+        /// Ends the wait that `enter` has begun. A notification that the arm has got and not used
+        /// goes to the next waiter.
         fn leave(&self);
 
-        /// When it becomes ready by itself; asked after `attempt`.
+        /// Returns when the arm becomes ready by itself, if it does. It is called after `attempt`.
         fn deadline(&self) -> Option<Instant> {
             None
         }
@@ -205,13 +206,13 @@ mod arm {
 /// meanwhile.
 ///
 /// # Panics
-/// If there are no arms, or none that is switched on: it would wait for ever.
+/// Panics if no arm is switched on, because it would wait for ever.
 pub fn first(order: Order, arms: &mut [&mut dyn Selectable]) -> usize {
     assert!(arms.iter().any(|arm| arm.is_enabled()), "select waits for ever: no arm is switched on");
     first_deadline(order, arms, None).expect("a wait without a deadline ends with an arm")
 }
 
-/// As [`first`], at most until `deadline`. Without arms it waits for the deadline.
+/// Works as [`first`], at most until `deadline`. Without arms it waits for the deadline.
 pub fn first_until(order: Order, arms: &mut [&mut dyn Selectable], deadline: Instant) -> Option<usize> {
     first_deadline(order, arms, Some(deadline))
 }
@@ -257,7 +258,8 @@ fn first_deadline(
             return Some(chosen);
         }
         if woken == Woken::TimedOut {
-            // The clock that ended the wait is the judge, not a second look at another one.
+            // The wait has reported its timeout, so the timer counts as due. A second reading of
+            // the clock might disagree.
             return timer.filter(|&(_, timer)| Some(timer) == until).map(|(at, _)| at);
         }
     }
@@ -305,7 +307,7 @@ impl<A: Arm> Arm for Option<A> {
     }
 
     unsafe fn enter(&self, caller: &Caller) -> bool {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         self.as_ref().is_some_and(|arm| unsafe { arm.enter(caller) })
     }
 

@@ -71,8 +71,8 @@ fn poll(event: Option<&OwnedFd>, arms: &[&mut dyn Selectable], until: Option<Ins
                 Woken::TimedOut
             }
         }
-        // An interrupted poll is a look for nothing. So is one that has failed: the arms find out
-        // why.
+        // An interrupted or failed poll counts as a spurious wake. The arms then find any error
+        // themselves.
         Ok(_) | Err(_) => {
             if let Some(event) = event {
                 let _ = sys::read(event.as_raw_fd(), &mut [0; 8]);

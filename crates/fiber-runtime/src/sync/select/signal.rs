@@ -60,7 +60,7 @@ impl Arm for Received<'_> {
             if self.attempt() {
                 return true;
             }
-            // SAFETY: the caller's promise, for a part of this arm.
+            // SAFETY: the caller's guarantee covers a part of this arm.
             if !unsafe { self.notes.enter(caller) } {
                 return false;
             }

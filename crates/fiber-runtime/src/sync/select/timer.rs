@@ -24,7 +24,7 @@ enum Due {
 
 /// Ready `duration` after it is first waited for.
 pub fn after(duration: Duration) -> impl Operation<Outcome = ()> {
-    // The clock is read by the first look: one read, not two.
+    // The clock is not read here but at the arm's first check, which saves one reading.
     Timer { due: Cell::new(Due::After(duration)), outcome: || () }
 }
 

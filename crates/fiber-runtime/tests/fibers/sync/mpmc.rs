@@ -94,8 +94,8 @@ fn a_waiting_receiver_is_not_passed_over() {
             spawn_local(move || receiver.recv().unwrap())
         };
         yield_now();
-        // The newcomer tries for each value in the same breath in which it is sent, before a woken
-        // fiber can come.
+        // The newcomer tries to take each value right after it is sent, before a woken fiber can
+        // run.
         let mut taken = Vec::new();
         for value in 0..4 {
             sender.send(value).unwrap();

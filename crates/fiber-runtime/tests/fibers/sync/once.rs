@@ -75,7 +75,7 @@ fn a_cell_stays_empty_after_a_panic_an_error_or_a_cancellation() {
             })
         };
         yield_now();
-        // One that waits for the doomed takes over.
+        // A caller that waits for the failing initialisation takes over.
         let next = {
             let cell = Arc::clone(&cell);
             spawn_local(move || *cell.get_or_init(|| 2))

@@ -137,8 +137,8 @@ fn a_plain_thread_parks_until_its_deadline() {
 
 #[test]
 fn no_wake_is_lost_when_two_threads_hunt_a_fiber_that_parks() {
-    // Each hunter adds one and wakes; the fiber parks until it has seen all. A lost wake leaves it
-    // parked for ever.
+    // Each waker adds one and wakes the fiber, which parks until it has seen all additions. A lost
+    // wake leaves it parked for ever.
     const EACH: usize = 20_000;
     let runtime = runtime(1);
     let count = Arc::new(AtomicUsize::new(0));

@@ -218,7 +218,8 @@ fn an_arm_that_another_fiber_has_waited_with_wakes_the_one_that_waits() {
             theirs.write_all(b"x").unwrap();
             thread::park();
         });
-        // Without a deadline: at one, the arm would be looked at again.
+        // The wait has no deadline, because at a deadline the arm would be checked again, which
+        // would hide a lost wake.
         assert_eq!(select::first(Order::Fair, &mut [&mut arm]), 0);
     });
 }

@@ -27,8 +27,8 @@ fn primitives_are_shared_and_moved_between_threads() {
         is_sync::<Lazy<String>>();
         is_sync::<OnceCell<String>>();
         is_sync::<RwLock<String>>();
-        // A value that may be moved but not shared: what hands it to one at a time is shared all
-        // the same.
+        // A type that gives a value to one thread at a time is `Sync` even if the value is only
+        // `Send`.
         is_sync::<Mutex<Cell<u8>>>();
         is_send::<OnceCell<Cell<u8>>>();
         is_sync::<MutexGuard<'static, u8>>();
@@ -41,7 +41,7 @@ fn primitives_are_shared_and_moved_between_threads() {
         is_sync::<broadcast::Sender<String>>();
         is_send::<broadcast::Receiver<String>>();
     }
-    // And on one thread, for whatever stays there.
+    // A value that is not `Send` works, too, as long as it stays on one thread.
     let (sender, receiver) = channel::bounded(1);
     assert!(sender.send(Rc::new(1)).is_ok());
     assert_eq!(receiver.recv().as_deref(), Ok(&1));

@@ -15,14 +15,14 @@ fn duplicate_from(fd: &impl AsRawFd, least: RawFd) -> OwnedFd {
 #[test]
 fn a_new_file_is_asked_anew_although_its_number_is_old() {
     on_fibers(1, || {
-        // A number that no other test of this process comes upon.
+        // No other test of this process uses this descriptor number.
         const NUMBER: RawFd = 700;
         let (one, other) = UnixStream::pair().unwrap();
         let one = UnixStream::from(duplicate_from(&one, NUMBER));
         receive_one(&one, &other);
         receive_one(&one, &other);
         // Non-blocking from the start, so that no call sets it.
-        // SAFETY: plain numbers; what is returned is owned by no other code.
+        // SAFETY: the arguments are plain numbers; what is returned is owned by no other code.
         let fresh = unsafe {
             OwnedFd::from_raw_fd(libc::socket(libc::AF_INET, libc::SOCK_DGRAM | libc::SOCK_NONBLOCK, 0))
         };
@@ -58,7 +58,7 @@ fn a_number_that_libc_has_closed_by_itself_works_for_the_next_file() {
         }),
     ];
     on_fibers(1, move || {
-        // Numbers that no other test of this process comes upon.
+        // No other test of this process uses these descriptor numbers.
         for (number, (way, close)) in (900..).zip(ways) {
             let (one, other) = UnixStream::pair().unwrap();
             let old = UnixStream::from(duplicate_from(&one, number));
@@ -99,7 +99,7 @@ fn the_output_of_popen_leaves_a_number_that_works() {
 
 #[test]
 fn a_child_in_the_memory_of_its_parent_closes_descriptors_of_its_own() {
-    /// As libraries do before `exec`.
+    /// Closes all descriptors, as libraries do before `exec`.
     extern "C" fn close_all(_: *mut libc::c_void) -> i32 {
         // SAFETY: the child uses none of them.
         unsafe { libc::close_range(3, u32::MAX, 0) }
@@ -125,7 +125,7 @@ fn a_child_in_the_memory_of_its_parent_closes_descriptors_of_its_own() {
     });
 }
 
-/// What a fiber waits in, with its own error on failure.
+/// A call in which a fiber waits. It returns its result, or its negated error number.
 type Wait = fn(RawFd) -> i32;
 
 const WAITS: [(&str, Wait); 4] = [
@@ -241,7 +241,7 @@ fn accept_of_what_does_not_listen_fails_at_once() {
 #[test]
 fn a_number_that_is_used_again_while_a_fiber_waits_is_of_the_new_file_alone() {
     on_fibers(2, || {
-        // Numbers that no other test of this process comes upon.
+        // No other test of this process uses these descriptor numbers.
         for (turn, (what, wait)) in WAITS.into_iter().enumerate().take(3) {
             for worker in [0, 1] {
                 let number = 800 + 10 * turn as RawFd + worker as RawFd;
@@ -262,7 +262,7 @@ fn a_number_that_is_used_again_while_a_fiber_waits_is_of_the_new_file_alone() {
                 assert!(!after.is_finished(), "{what}: woken by the old file");
                 satisfy(&fresh_other, what);
                 assert_eq!(after.join().unwrap(), 1, "{what}");
-                // And again by close and a new number.
+                // The same is checked for a close, after which the number is used again.
                 { &one }.read_exact(&mut [0]).unwrap();
                 drop(old);
                 let again = duplicate_from(&one, number);
@@ -308,7 +308,7 @@ fn shutdown_ends_waits_as_it_does_those_of_threads() {
     /// What a wait for `socket` ends with when `shut` shuts it down.
     fn ended(in_fiber: bool, socket: &impl AsRawFd, wait: impl FnOnce(RawFd) -> i32 + Send + 'static) -> i32 {
         let fd = socket.as_raw_fd();
-        // SAFETY: plain numbers; the socket is the test's own.
+        // SAFETY: the arguments are plain numbers; the socket is the test's own.
         let shut = move || assert_eq!(unsafe { libc::shutdown(fd, libc::SHUT_RDWR) }, 0);
         if !in_fiber {
             let waiter = std::thread::spawn(move || wait(fd));
@@ -336,7 +336,7 @@ fn shutdown_ends_waits_as_it_does_those_of_threads() {
                 _ => 0,
             };
             if what == "send" {
-                // Until it is full, so that nothing is sent before.
+                // The socket is filled first, so that the next send has to wait.
                 one.set_nonblocking(true).unwrap();
                 while { &one }.write(&[0; 4096]).is_ok() {}
                 one.set_nonblocking(false).unwrap();
@@ -352,7 +352,7 @@ fn shutdown_ends_waits_as_it_does_those_of_threads() {
         socket.connect(socket.local_addr().unwrap()).unwrap();
         assert_eq!(ended(in_fiber, &socket, WAITS[0].1), 0, "in a fiber: {in_fiber}");
         let (one, _other) = UnixDatagram::pair().unwrap();
-        // And those that come after it.
+        // Calls that begin after the shutdown end in the same way.
         let twice = |fd| WAITS[1].1(fd) + WAITS[0].1(fd);
         assert_eq!(ended(in_fiber, &one, twice), 0, "in a fiber: {in_fiber}");
     }

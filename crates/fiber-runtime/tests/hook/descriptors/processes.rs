@@ -46,7 +46,7 @@ fn a_forked_child_accepts_although_threads_of_its_parent_were_about_to() {
     let listener = Arc::new(TcpListener::bind("127.0.0.1:0").unwrap());
     listener.set_nonblocking(true).unwrap();
     let first = listener.clone();
-    // From now on all take turns.
+    // After this first accept by a fiber, all callers take turns.
     on_fibers(1, move || first.accept().map(drop).unwrap_err());
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {

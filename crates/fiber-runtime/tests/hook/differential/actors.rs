@@ -11,13 +11,13 @@ use fiber_runtime::{spawn_local, yield_now};
 use super::calls::{CLOSED, Call, CallPath, Family, Step, note, perform};
 use crate::common::TIMEOUT;
 
-/// What makes the calls.
+/// A thread or a fiber that makes the calls.
 pub(crate) trait Actor {
     /// Begins a call.
     fn begin(&mut self, path: CallPath, fd: RawFd, call: &Call, stamp: u8);
-    /// What came of it; `None` if it has not ended, and does not go on by itself.
+    /// Returns the result of the call, or `None` if it has not ended and cannot go on by itself.
     fn ended(&mut self) -> Option<String>;
-    /// As [`Actor::ended`], for a call that ends by itself.
+    /// Works as [`Actor::ended`], for a call that ends by itself.
     fn end(&mut self) -> Option<String> {
         let deadline = Instant::now() + TIMEOUT / 10;
         loop {
@@ -28,7 +28,7 @@ pub(crate) trait Actor {
             fiber_runtime::time::sleep(Duration::from_micros(100));
         }
     }
-    /// Lets it go.
+    /// Ends the actor.
     fn stop(&mut self);
 }
 
@@ -98,7 +98,7 @@ impl Actor for ThreadActor {
                 return Some(text);
             }
             if self.sleeps() {
-                // It may have slept for another reason, just before its end.
+                // The thread may have slept for another reason, just before the end of its call.
                 std::thread::yield_now();
                 if self.sleeps() {
                     return self.desk.result.lock().unwrap().take();
@@ -179,7 +179,7 @@ impl Actor for FiberActor {
     }
 }
 
-/// Has the calls made, one after the other, and completes those that block.
+/// Lets an actor make the calls, one after the other, and completes those that block.
 pub(crate) struct Director<A> {
     seed: u64,
     family: Family,
@@ -263,7 +263,7 @@ impl<A: Actor> Director<A> {
         line
     }
 
-    /// Takes what there is for a side, past the hooks.
+    /// Reads all bytes that wait at one side, without the hooks.
     fn drain(&mut self, side: usize) {
         let mut buffer = vec![0; 1 << 16];
         while is_ready(self.fds[side], libc::POLLIN) {
@@ -306,7 +306,7 @@ impl<A: Actor> Director<A> {
         }
     }
 
-    /// What was sent through the kernel's network has arrived.
+    /// Waits until the bytes that were sent through the kernel's network have arrived.
     fn settle(&self) {
         if matches!(self.family, Family::Tcp | Family::Udp) {
             fiber_runtime::time::sleep(Duration::from_micros(100));

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sim::SplitMix64;
 
-/// Found beneath every successful call: the hooks must leave it.
+/// `errno` is set to this before each call. A successful hook must leave it unchanged.
 const UNTOUCHED: i32 = 4095;
 /// A number that is not open.
 pub(crate) const CLOSED: RawFd = 999_999;
@@ -103,7 +103,7 @@ impl Family {
             }
             Family::Counter | Family::Semaphore => {
                 let flags = if self == Family::Semaphore { libc::EFD_SEMAPHORE } else { 0 };
-                // SAFETY: plain numbers; the descriptors are new.
+                // SAFETY: the arguments are plain numbers; the descriptors are new.
                 let fd = unsafe { libc::eventfd(0, flags) };
                 // SAFETY: as above.
                 [fd, unsafe { libc::dup(fd) }]
@@ -130,11 +130,11 @@ pub(crate) enum Call {
     Writev(Vec<usize>),
     /// A counter's number.
     Add(u64),
-    /// As many buffers as that, of one byte each: also more than the kernel takes, and fewer than
-    /// none.
+    /// Reads into this many buffers of one byte each. The count may also be negative, or more than
+    /// the kernel takes.
     ReadvCount(i32),
     WritevCount(i32),
-    /// A length that is no length, and memory that is not there.
+    /// Reads with an invalid length, and into memory that is not mapped.
     ReadBad,
     WriteBad(usize),
     Poll(i16, i32),
@@ -254,8 +254,9 @@ pub(crate) fn generate(seed: u64) -> (Family, Vec<Step>) {
                 None => true,
             };
         let mut step = Step { side, open, call, limited, large: false };
-        // As long as a reader comes to take it away, or room is counted in the same way each time.
-        // (The hook writes to a named pipe in pieces, which fill its pages differently.)
+        // Writes are generated only if a reader takes their bytes away, or if the room is counted
+        // in the same way each time. The hook writes to a named pipe in pieces, which fill its
+        // pages differently.
         let countable = matches!(family, Family::UnixStream | Family::Pipe);
         let emptied = !limited && matches!(family, Family::Tcp | Family::NamedPipe);
         if random.one_in(12) && (emptied || countable) {
@@ -271,15 +272,14 @@ pub(crate) fn generate(seed: u64) -> (Family, Vec<Step>) {
     (family, steps)
 }
 
-/// Bytes from here to there.
+/// Returns a random call that reads or writes bytes.
 fn transfer(random: &mut Random, family: Family, side: usize) -> Call {
     let flags = |random: &mut Random, among: &[i32]| {
         among.iter().fold(0, |all, flag| if random.one_in(6) { all | flag } else { all })
     };
     if family.is_counter() && random.one_in(2) {
-        // A semaphore that is full is emptied one by one. What is not a number to add (0, the
-        // greatest) is left out: for it alone the kernel does not care whether the counter has
-        // room.
+        // A full semaphore is emptied one by one. The numbers 0 and `u64::MAX` are left out,
+        // because the kernel handles them without checking whether the counter has room.
         let most = if family == Family::Semaphore { 4 } else { u64::MAX - 1 };
         return Call::Add(random.pick(&[1, 1, 1, 2, 3, 1000, most]));
     }
@@ -302,7 +302,7 @@ fn transfer(random: &mut Random, family: Family, side: usize) -> Call {
         ),
         (true, _, 3) => Call::Readv(random.lengths()),
         (true, _, _) => Call::Read(random.length()),
-        // The same holds for lengths that are not a number's.
+        // Lengths other than that of a number are left out for the same reason.
         (false, _, 2 | 3) if family == Family::Counter => Call::Writev(vec![8]),
         (false, _, _) if family.is_counter() => Call::Write(0),
         (false, true, 0) => Call::Send(random.length(), flags(random, &[libc::MSG_DONTWAIT])),
@@ -583,7 +583,7 @@ pub(crate) fn perform(path: CallPath, fd: RawFd, call: &Call, stamp: u8) -> Stri
         Call::Seek(to) => {
             call!(lseek, libc::SYS_lseek, *to, libc::SEEK_SET);
         }
-        // The director's, for they change the descriptors.
+        // The director makes these calls itself, because they change the descriptors.
         Call::Duplicate | Call::Close => {}
     }
     text

@@ -12,11 +12,12 @@
 //! Each test runs in a process of its own: a child of another test would hold copies of the
 //! descriptors for a moment, and so delay the effect of `close`.
 //!
-//! What a seed has found is a test of its own below. `HOOK_SEEDS=from..to` runs others.
+//! A failure that a seed has found becomes a test of its own below. `HOOK_SEEDS=from..to` runs
+//! other seeds.
 //!
-//! Left out, because it is known to differ: what is no number (fewer or more than eight bytes,
-//! zero, the greatest one) written to a counter that is full is refused by the kernel at once, and
-//! by the hook when there is room.
+//! One known difference is left out. A write to a full counter may be invalid: fewer or more than
+//! eight bytes, zero, or `u64::MAX`. The kernel answers such a write at once, and the hook only
+//! when there is room.
 
 mod actors;
 mod calls;

@@ -79,7 +79,7 @@ fn errno_is_as_it_was_after_a_wait_and_a_wake() {
 
 #[test]
 fn park_keeps_its_tokens_in_fibers_of_a_callers_worker_too() {
-    // The thread drives a worker itself, and has a life before and after.
+    // The thread drives a worker itself, and also runs code before and after that.
     let runtime =
         crate::common::start(fiber_runtime::Runtime::builder().use_caller(true).workers(1)).unwrap();
     let parked = thread::current();

@@ -96,8 +96,8 @@ fn the_deadline_of_a_scope_does_not_end_a_wait_for_a_lock() {
     });
 }
 
-/// Has a lock held by fiber of worker 1 for a while, and `body` run on worker 0, which is to wait
-/// for it; there another fiber waits for the lock as well, and comes first.
+/// A fiber of worker 1 holds a lock for a while, and `body` runs on worker 0, where it should wait
+/// for that lock. Another fiber of worker 0 is already waiting for it.
 fn while_a_neighbour_waits(body: impl FnOnce(&Mutex<u32>) + Send + 'static) {
     on_fibers(2, move || {
         let lock = Arc::new(Mutex::new(0));

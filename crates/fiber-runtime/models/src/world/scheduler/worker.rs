@@ -13,7 +13,7 @@ use crate::metrics::Counters;
 use crate::primitive::deque::Worker as Deque;
 use crate::sys;
 
-/// No simulation.
+/// No model runs a simulation, so this type has no values.
 pub(crate) enum SimState {}
 
 impl SimState {
@@ -118,8 +118,8 @@ impl Worker {
         }
     }
 
-    /// As shipped, in `scheduler/run.rs`: fibers posted to this worker, then those that any worker
-    /// may take.
+    /// Takes the fibers that were posted to this worker, and then those that any worker may take.
+    /// This copies the shipped code of `scheduler/run_loop.rs`.
     pub(crate) fn read_inbox(&self) {
         self.port().take_fibers(|fiber| self.push_started(fiber));
         while let Some(fiber) =
@@ -129,7 +129,7 @@ impl Worker {
         }
     }
 
-    /// Spawns a fiber that any worker may take. As shipped, in `Worker::place`.
+    /// Spawns a fiber that any worker may take. This copies the shipped code of `Worker::place`.
     pub(crate) fn place(&self, fiber: Unstarted) {
         self.queues.stealable.push(fiber);
         self.shared.wake_searcher();

@@ -9,8 +9,8 @@
 //!      GONE was set: drop the result             COMPLETE was set: take the waiter back, read the result
 //!                                                else wait
 //! ```
-//! Whichever of the two comes second sees the other's bit, so the wake is not lost and the result
-//! has one owner.
+//! Whichever of the fiber and the handle comes second sees the other's bit. So the wake is not
+//! lost, and the result has one owner.
 
 use crate::engine::waiter::Waiter;
 use crate::primitive::{AtomicU8, Ordering, UnsafeCell};
@@ -32,9 +32,9 @@ pub(crate) struct JoinWord {
 pub(crate) enum Completed {
     /// There is a waiter to wake.
     Wake(Waiter),
-    /// The handle is there, or will come, to take the result.
+    /// The handle still exists, and will take the result.
     Kept,
-    /// The handle is gone: the result is the fiber's to drop.
+    /// The handle is gone, so the fiber must drop the result.
     Unwanted,
 }
 
@@ -55,7 +55,8 @@ impl JoinWord {
         self.bits.load(Ordering::Relaxed) & WAITER != 0
     }
 
-    /// The result is stored. Called once, by the fiber or by the code that ends it unstarted.
+    /// Announces that the result is stored. The fiber calls this once, or the code that ends it
+    /// unstarted.
     #[inline]
     pub(crate) fn complete(&self) -> Completed {
         // Release publishes the result to `is_complete`, `add_waiter`, `withdraw` and `abandon`;
@@ -73,7 +74,7 @@ impl JoinWord {
         }
     }
 
-    /// Leaves a waiter to be woken. False: the fiber is complete already.
+    /// Stores a waiter to be woken. Returns false if the fiber is complete already.
     pub(crate) fn add_waiter(&self, waiter: Waiter) -> bool {
         // SAFETY: WAITER is not set (one joiner, which withdraws before it enrols again), so the
         // fiber stays away.
@@ -99,7 +100,8 @@ impl JoinWord {
         }
     }
 
-    /// The handle goes away. True: the fiber is complete and the result is the handle's to drop.
+    /// Records that the handle is dropped. Returns true if the fiber is complete, in which case the
+    /// handle must drop the result.
     #[inline]
     pub(crate) fn abandon(&self) -> bool {
         self.bits.fetch_or(GONE, Ordering::AcqRel) & COMPLETE != 0

@@ -4,8 +4,8 @@
 //! A blocking client that is made of an asynchronous one (`postgres`, `reqwest::blocking`) runs
 //! `block_on` of a tokio runtime in each call. tokio notes in thread-locals which runtime the
 //! *thread* is in. Fibers of a worker share them: while one waits in `epoll_wait`, the next that
-//! enters `block_on` is warned that it cannot start a runtime from within a runtime. So each fiber
-//! gets thread-locals of its own, without a change to the library:
+//! enters `block_on` gets the error that it cannot start a runtime from within a runtime. So each
+//! fiber gets thread-locals of its own, without a change to the library:
 //!
 //! ```text
 //!   TLS block of the worker's thread        buffers of the fibers that use such thread-locals
@@ -25,31 +25,32 @@
 //! own, whose offset is known.
 //!
 //! # Which fibers have their own
-//! Those that use one for the first time. std registers a destructor then, with libc's
-//! `__cxa_thread_atexit_impl`, which is defined here: a destructor of one of these thread-locals,
-//! registered in a fiber, is the fiber's. From then on the fiber's bytes are exchanged for the
-//! thread's whenever it leaves its worker and when it is back. At its end the destructors run on
-//! its own stack, the last one first, and the thread's bytes are back. A fiber that never touches
-//! such a thread-local pays nothing, and what other libraries register goes to libc.
+//! A fiber gets its own copies when it uses one of these thread-locals for the first time. std then
+//! registers a destructor, with libc's `__cxa_thread_atexit_impl`, which is defined here: a
+//! destructor of one of these thread-locals, registered in a fiber, belongs to that fiber. From
+//! then on, the fiber's bytes are exchanged for the thread's whenever the fiber is suspended or
+//! resumed. At its end the destructors run on its own stack, the last one first, and the thread's
+//! bytes are restored. A fiber that never touches such a thread-local pays nothing, and what other
+//! libraries register goes to libc.
 //!
 //! Every thread-local on the list but three ([`WITHOUT_DESTRUCTOR`], [`NUMBER`]) has a destructor
-//! and is only reached through `LocalKey::with`, which registers it before the first use; so none
-//! is changed unseen.
+//! and is only reached through `LocalKey::with`, which registers it before the first use. So this
+//! module notices each of them before it is changed.
 //!
 //! A thread that drives a worker (`use_caller`, a simulation) may be in a tokio runtime itself. Its
 //! bytes are put aside while it does, and fibers find what a new thread would. What the worker's
 //! own thread uses outside fibers is kept apart in the same way, and ends when it stops driving.
 //!
 //! # Why it is sound
-//! To move the bytes of a value away while code on a suspended stack has a reference to it, and
-//! back to the same address before that code goes on, is unseen by that code. It must also be
-//! unseen by all other code, so:
+//! Suspended code may have a reference to such a value. That code notices nothing if the bytes are
+//! moved away, and are back at the same address before it continues. No other code may notice the
+//! move either, so:
 //! - No other *thread* may have a pointer into the block. A thread-local that lends itself to
 //!   others, as the queue nodes of `parking_lot` do, must never be on the list.
-//! - No code of the same thread that runs meanwhile may have one: other fibers see their own value
-//!   at the address, and the pointers they have are to theirs.
-//! - std's list of destructors must not know of it, or it would drop the wrong value: hence the
-//!   registration.
+//! - No code of the same thread that runs meanwhile may have a pointer to the moved value. Other
+//!   fibers see their own value at that address, and their pointers refer to their own value.
+//! - std's list of destructors must not have the value, or std would drop the wrong one. That is
+//!   why this module intercepts the registration.
 //!
 //! So the list names thread-locals, not crates, and gives the reason for each; see [`KNOWN`]. They
 //! were looked at in tokio 1.54, std 1.95, crossbeam-channel 0.5, futures-executor 0.3, async-io
@@ -64,9 +65,10 @@
 //! sleep ([`rayon`]).
 //!
 //! # When there are none
-//! [`private_thread_locals`](super::private_thread_locals) says why: the program was stripped of
-//! its symbols (`strip = true`), its file cannot be read, or libc is linked statically, so that its
-//! function could not be forwarded to. tokio's own panic is what a user sees then.
+//! [`private_thread_locals`](super::private_thread_locals) returns the reason if fibers get no
+//! copies: the program was stripped of its symbols (`strip = true`), its file cannot be read, or
+//! libc is linked statically, so that calls cannot be forwarded to libc's own function. A user then
+//! sees tokio's own panic.
 
 use std::cell::{Cell, RefCell};
 use std::mem::MaybeUninit;
@@ -101,10 +103,10 @@ pub(crate) use rayon::{rayon_search_functions, rayon_sleep_functions};
 /// Thread-locals that may be exchanged under a suspended fiber, by the path of the static, and why
 /// each may.
 const KNOWN: &[&str] = &[
-    // The runtime that the thread is in: handle, scheduler, task, budget, random numbers. All of it
-    // are `Cell`s, so it is not `Sync` and no reference leaves the thread. The scheduler's pointer
-    // is to the stack of the fiber in `block_on`, and is set back by its guard, on the same stack.
-    // Handles are counted references. Dropping it drops the handle.
+    // The runtime that the thread is in: handle, scheduler, task, budget, random numbers. All its
+    // fields are `Cell`s, so it is not `Sync` and no reference leaves the thread. The scheduler's
+    // pointer is to the stack of the fiber in `block_on`, and is set back by its guard, on the same
+    // stack. Handles are counted references. Dropping it drops the handle.
     "tokio::runtime::context::CONTEXT",
     // The parker of a thread that waits in `block_on` of a runtime that other threads drive. Wakers
     // get a counted reference to its contents, never its address. Dropping it gives that reference
@@ -121,17 +123,17 @@ const KNOWN: &[&str] = &[
     "event_listener::InnerListener::wait_internal::PARKER",
     WITHOUT_DESTRUCTOR[0],
     WITHOUT_DESTRUCTOR[1],
-    // By what a channel finds the thread that waits for it. Channels get counted references to what
-    // is behind it, never its address. Dropping it gives one up.
+    // The context through which a channel finds the thread that waits for it. Channels get counted
+    // references to its contents, never its address. Dropping it gives up one reference.
     CHANNELS[0],
     CHANNELS[1],
     // A number that is only ever copied out.
     NUMBER,
 ];
 
-/// Entries of [`KNOWN`] that have no destructor: a `Cell<bool>` that says whether the thread is in
-/// `block_on`. Each is true only in a fiber that has made another one of the same library, or is
-/// about to: [`Private::begin`] gives it to that fiber.
+/// Entries of [`KNOWN`] that have no destructor. Each is a `Cell<bool>` that says whether the
+/// thread is in `block_on`. It is true only in a fiber that has created another thread-local of the
+/// same library, or is about to, and [`Private::begin`] then gives the flag to that fiber.
 const WITHOUT_DESTRUCTOR: [&str; 2] =
     ["futures_executor::enter::ENTERED", "async_io::driver::block_on::IO_POLLING"];
 
@@ -153,12 +155,13 @@ const HANDLE: &str = "std::thread::current::CURRENT";
 /// The number that `std` has for the thread, or zero if it has none yet.
 const THREAD_ID: &str = "std::thread::current::id::ID";
 
-/// Crates whose other thread-locals are reported as not looked at.
+/// The crates whose other thread-locals are reported as not reviewed.
 const CRATES: &[&str] = &["tokio"];
 
-/// Thread-locals, each a `Cell<bool>`, that are true while a library takes its thread for the owner
-/// of a lock, which it may be about to take. Another fiber of the thread would be let past the
-/// lock: so a fiber that waits or yields by a call of `std::sync` meanwhile keeps its worker.
+/// Thread-locals, each a `Cell<bool>`, that are true while a library regards its thread as the
+/// owner of a lock, or is about to take that lock. The library would let another fiber of the
+/// thread past the lock. So a fiber that waits or yields in a call of `std::sync` meanwhile keeps
+/// its worker.
 const FLAGS: &[&str] = &["backtrace::lock::LOCK_HELD"];
 
 /// A destructor that std registered: the function, and the value.
@@ -171,7 +174,7 @@ struct Map {
     anchor: usize,
     /// Bytes of the block.
     size: usize,
-    /// Disjoint.
+    /// The parts of the block that are exchanged. They do not overlap.
     ranges: Vec<Range>,
     /// The bytes of the ranges in a new thread, one range after the other.
     fresh: Box<[u8]>,
@@ -261,7 +264,7 @@ impl Map {
     }
 }
 
-/// Whether a library takes the calling thread for the owner of a lock: see [`FLAGS`].
+/// Whether a library regards the calling thread as the owner of a lock. See [`FLAGS`].
 pub(crate) fn thread_owns_a_lock() -> bool {
     let Some(Ok(map)) = MAP.get() else { return false };
     let block = map.block();
@@ -286,9 +289,9 @@ type Bytes = Box<[MaybeUninit<u8>]>;
 /// The thread-locals of a fiber, or those that a worker's thread uses outside fibers.
 ///
 /// # Invariants
-/// `aside` is empty, and there are no destructors, unless it is in use. Then, while the owner runs,
-/// the owner's bytes are in the thread's block and the thread's are in `aside`; otherwise the other
-/// way round.
+/// `aside` is empty, and there are no destructors, until the owner uses such a thread-local. From
+/// then on, the owner's bytes are in the thread's block and the thread's are in `aside` while the
+/// owner runs. While it does not run, they are the other way round.
 #[derive(Default)]
 pub(crate) struct Private {
     aside: Cell<Bytes>,
@@ -324,9 +327,10 @@ impl Private {
         self.handle.exchange(map);
     }
 
-    /// The owner's use begins: from now on what is in the block is its own. `made` is the
-    /// thread-local that it has made just before, if any: the thread does not have that, and is in
-    /// no `block_on`.
+    /// Begins the owner's use, so that the contents of the block belong to the owner from now on.
+    /// `made` is the thread-local that the owner has just created, if any. In that case the
+    /// thread's saved bytes do not get that thread-local, and say that the thread is in no
+    /// `block_on`.
     fn begin(&self, map: &Map, made: Option<*mut u8>) {
         let made = made.map(|object| map.offset_of(object));
         let is_new = |range: &Range| {
@@ -346,9 +350,9 @@ impl Private {
         self.in_use.set(true);
     }
 
-    /// The owner's use ends: runs the destructors, the last one first, and those that they
-    /// register; then the thread's bytes are back. Runs where the owner does. As at a thread's end,
-    /// a destructor that panics aborts.
+    /// Ends the owner's use. Runs the destructors in reverse order, and those that they register,
+    /// and then restores the thread's bytes. This runs on the owner's stack. As at a thread's end,
+    /// a destructor that panics aborts the process.
     #[cold]
     pub(crate) fn end(&self) {
         if !self.in_use.get() {
@@ -369,8 +373,8 @@ impl Private {
     }
 }
 
-/// Takes a destructor that std wants to be called at the thread's end, if it is of a thread-local
-/// that the caller, a fiber or a worker, has for itself.
+/// Intercepts a destructor that std registers for the thread's end, if it belongs to a thread-local
+/// that the calling fiber or worker has for itself.
 pub(crate) fn keep(destroy: unsafe extern "C" fn(*mut u8), object: *mut u8) -> bool {
     let Some(map) = Map::get() else { return false };
     if !map.contains(object) {
@@ -387,14 +391,16 @@ impl Header {
         let private = self.begin_private(map, Some(destructor.1));
         private.push(destructor);
         if map.channels.contains(&map.offset_of(destructor.1)) {
-            // The address of a fiber is the number of no thread, and of no other fiber.
+            // The fiber's address serves as its number, because no thread and no other fiber has
+            // that number.
             channel::renumber(map, destructor.1, ptr::from_ref(self).addr());
         }
-        // Several of them keep a handle of the thread.
+        // Several of these thread-locals keep a handle of the thread, so the fiber keeps that
+        // handle, too.
         private.handle.keep_current(map);
     }
 
-    /// The fiber's own thread-locals, which it has from now on.
+    /// Gives the fiber thread-locals of its own, and returns them.
     fn begin_private(&self, map: &Map, made: Option<*mut u8>) -> &Private {
         let private = &self.extras().thread_locals;
         if !private.in_use.get() {
@@ -412,10 +418,11 @@ impl Private {
 }
 
 impl Worker {
-    /// The calling thread begins to drive this worker: fibers are to find what a new thread would.
-    /// Ends with [`Worker::restore_thread_locals`].
+    /// Sets the thread-locals of a thread aside when it begins to drive this worker, so that fibers
+    /// find those of a new thread. [`Worker::restore_thread_locals`] undoes this.
     pub(crate) fn set_thread_locals_aside(&self) {
-        // Found before any fiber runs here: what one uses is known from its first use on.
+        // The map is built before any fiber runs here, so that the first use of each thread-local
+        // is noticed.
         if map().is_err() {
             return;
         }
@@ -429,7 +436,7 @@ impl Worker {
         map.nodes.iter().for_each(|node| node.leave_out(map, self.sim().is_some()));
     }
 
-    /// The calling thread has driven this worker: its own thread-locals are back.
+    /// Restores the thread's own thread-locals when it stops driving this worker.
     pub(crate) fn restore_thread_locals(&self) {
         self.thread_locals.end();
     }

@@ -22,9 +22,10 @@ use crate::engine::fiber::Priority;
 use crate::engine::fiber::header::{Header, Phase};
 use crate::engine::scheduler::worker::Worker;
 
-/// Resumes in which high priority has its share, and low priority its one turn.
+/// The number of resumes in a window. In each window, fibers of high priority have their share, and
+/// one fiber of low priority gets a turn.
 const WINDOW: u64 = 64;
-/// How many of those may go to fibers that were put in front of others.
+/// The most resumes of a window that go to fibers which were put at the front of the queue.
 const FRONT_SHARE: u32 = 16;
 
 /// The queues and counters of a worker for fibers with hints.
@@ -73,8 +74,8 @@ impl LowPriority {
 }
 
 impl Worker {
-    /// Queues a fiber that has become ready or is to start, by its hint. A simulation knows no
-    /// hints: its order is the seed's.
+    /// Queues a fiber that has become ready or is about to start, by its priority. A simulation
+    /// ignores priorities, because its seed decides the order.
     #[cold]
     pub(crate) fn push_by_priority(&self, fiber: NonNull<Header>) {
         // SAFETY: the caller hands over the runtime's reference.
@@ -93,8 +94,9 @@ impl Worker {
         }
     }
 
-    /// The running fiber, of low priority, is about to yield: it will wait in its own queue. The
-    /// caller parks it, with no signal to wake it by. False: it yields like others.
+    /// Puts the running fiber into the queue of low priority before it yields. The caller then
+    /// parks it, with no signal that could wake it. Returns false if the fiber should yield like
+    /// other fibers.
     #[cold]
     pub(crate) fn queue_low(&self, fiber: &Header) -> bool {
         debug_assert!(std::ptr::eq(self.current.get(), fiber), "a fiber yields for itself");
@@ -105,8 +107,8 @@ impl Worker {
         low
     }
 
-    /// A fiber of low priority is about to start although others are ready: it waits for its turn.
-    /// False: it may start.
+    /// Puts off the start of a fiber of low priority while other fibers are ready. Returns false if
+    /// the fiber may start now.
     #[cold]
     pub(crate) fn defer_start(&self, fiber: NonNull<Header>) -> bool {
         // SAFETY: as in `push_by_priority`.
@@ -119,8 +121,8 @@ impl Worker {
         deferred
     }
 
-    /// The worker has run out of other fibers: looks for some elsewhere, and if there are none,
-    /// gives one of low priority its turn. False: there is none either.
+    /// Called when the worker has no other fibers. It tries to steal some, and otherwise gives a
+    /// fiber of low priority its turn. Returns false if it has found no fiber at all.
     #[cold]
     pub(crate) fn serve_low(&self) -> bool {
         self.read_inbox();

@@ -1,8 +1,8 @@
 //! The queue of fibers that are ready: a ring that only its worker touches.
 //!
-//! No atomics, no links through the fibers: the next few fibers are known without touching them, so
-//! their memory can be fetched while the current one runs. With ten thousand fibers on a worker
-//! that is most of the cost of a switch.
+//! The ring has no atomics and no links through the fibers. So the next few fibers are known
+//! without touching them, and their memory can be prefetched while the current one runs. With ten
+//! thousand fibers on a worker, loading that memory is most of the cost of a switch.
 
 use std::cell::{Cell, UnsafeCell};
 use std::ptr::NonNull;

@@ -12,10 +12,10 @@
 //!   a spawns d e, and ends     level 1: b c   level 2: d e    then d, e, b, c
 //! ```
 //!
-//! Other levels would starve as long as more comes to the deepest, so one start in [`OTHERS_SHARE`]
-//! is theirs, in turns.
+//! Other levels would starve while new fibers keep arriving at the deepest one. So they take turns
+//! to get one start in [`OTHERS_SHARE`].
 //!
-//! A fiber that yields lets the new fibers start that there are at that moment, but at most
+//! A fiber that yields first lets the new fibers of that moment start, but at most
 //! [`MAX_STARTS_FIRST`]. If it waited until there are none, an overload would become a collapse: a
 //! fiber that finishes old work would wait for fibers that begin new work.
 
@@ -29,10 +29,10 @@ use crate::engine::fiber::header::Header;
 const OTHERS_SHARE: u64 = 256;
 /// How many new fibers start before a fiber that has yielded, at most.
 const MAX_STARTS_FIRST: usize = 64;
-/// Levels that are distinguished: those below the last one are one level.
+/// The number of levels that are told apart. All deeper fibers share the last level.
 const LEVELS: usize = 64;
 
-/// The depth of a fiber in the tree of spawns. No fiber is at a level of its own below the last.
+/// The depth of a fiber in the tree of spawns, limited to the last level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Level(u8);
 
@@ -44,30 +44,32 @@ impl Level {
     }
 }
 
-/// See the module's documentation. Owns the runtime's reference to each fiber in it.
+/// The new fibers of a worker, by level. The queue owns the runtime's reference to each fiber in
+/// it.
 ///
 /// # Invariants
 /// - Bit n of `filled` is set if and only if level n is not empty; `len` is the number of fibers in
 ///   all of them.
-/// - `yielded` is sorted by the starts it waits for, none of which has happened; so it is empty if
-///   all levels are.
+/// - `yielded` is sorted by the start that each of its fibers waits for, and none of those starts
+///   has happened yet. So it is empty if all levels are.
 pub(crate) struct UnstartedQueue {
-    /// Not in the worker itself, whose other fields a switch touches: 2 KiB between them cost it a
-    /// fifth of its time.
+    /// The levels are boxed. Inline, their 2 KiB would separate the worker's fields that a switch
+    /// touches, which costs a switch a fifth of its time.
     levels: UnsafeCell<Box<[VecDeque<NonNull<Header>>; LEVELS]>>,
     filled: Cell<u64>,
     yielded: UnsafeCell<VecDeque<Yielded>>,
     len: Cell<usize>,
     /// How many have started so far.
     starts: Cell<u64>,
-    /// The level whose turn it is to start out of turn, or the next deeper one that is not empty.
+    /// The level that gets the next start which is not from the deepest level. If it is empty, the
+    /// next deeper level with fibers gets it.
     turn: Cell<u32>,
 }
 
 /// A fiber that yielded.
 struct Yielded {
     fiber: NonNull<Header>,
-    /// The start after which it goes on.
+    /// The count of starts at which the fiber continues.
     until: u64,
 }
 

@@ -7,9 +7,9 @@
 //!                       [`LIMIT_NANOS`] have passed ──► the fibers of this queue go on ◄───────────────────────┘
 //! ```
 //!
-//! Without it a busy worker would send a frame for each caller as soon as that has made its call,
-//! and look for replies afterwards. Unlike a fiber of low priority, one that goes last has its turn
-//! soon: its work is as urgent, but better done once.
+//! Without this queue, a busy worker would send a frame for each caller as soon as that caller has
+//! made its call, and look for replies afterwards. Unlike a fiber of low priority, a fiber that
+//! goes last gets its turn soon. Its work is just as urgent, but is cheaper in one batch.
 //!
 //! On a busy worker, such a fiber waits up to 0.1 ms.
 
@@ -22,8 +22,8 @@ use crate::engine::scheduler::worker::Worker;
 
 /// How long the fibers wait for a worker that always has others to run.
 const LIMIT_NANOS: u64 = 100_000;
-/// A worker that has nothing else to run looks for events before it lets them go on, unless it did
-/// so this shortly before.
+/// A worker that has nothing else to run polls for events before it resumes these fibers, unless it
+/// has polled within this time.
 const LOOKED_NANOS: u64 = 20_000;
 
 /// The fibers, in order of arrival. Owns the runtime's reference to each of them.
@@ -42,8 +42,9 @@ impl YieldLast {
 }
 
 impl Worker {
-    /// The running fiber is to go last. The caller parks it, with no signal to wake it by. False:
-    /// it yields like others, since a simulation's order is the seed's.
+    /// Puts the running fiber into this queue. The caller then parks it, with no signal that could
+    /// wake it. Returns false in a simulation, where the fiber yields like others, because the seed
+    /// decides the order.
     pub(crate) fn queue_late(&self, fiber: &Header) -> bool {
         debug_assert!(std::ptr::eq(self.current.get(), fiber), "a fiber yields for itself");
         let Some(fiber) = NonNull::new(self.current.get().cast_mut()).filter(|_| self.sim().is_none()) else {
@@ -53,7 +54,7 @@ impl Worker {
         true
     }
 
-    /// The worker has run out of other fibers. True: it has some again.
+    /// Called when the worker has no other fibers. Returns whether it has ready fibers again.
     #[inline]
     pub(crate) fn serve_late(&self) -> bool {
         self.queues.last.len() > 0 && self.end_late()

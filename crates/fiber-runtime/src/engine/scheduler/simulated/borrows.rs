@@ -23,7 +23,7 @@ use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::{frames, registers};
 use crate::sys::{self, thread_end};
 
-// Neither has a destructor, because the destructors of the thread read them.
+// Neither thread-local has a destructor, because the thread's other destructors read them.
 thread_local! {
     /// The addresses of the thread-locals that leaked fibers borrow.
     static BORROWED: ManuallyDrop<RefCell<BTreeSet<usize>>> =
@@ -126,7 +126,7 @@ unsafe fn keep_thread_locals(frame: Range<u64>) -> bool {
         }
         false
     };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     unsafe { registers::any_word(frame, keep) };
     is_found.get()
 }

@@ -9,7 +9,7 @@ use crate::engine::fiber::header::Header;
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     steps: Vec<Step>,
-    /// By the number of the fiber.
+    /// The names of the fibers, by their numbers.
     names: BTreeMap<u64, String>,
 }
 

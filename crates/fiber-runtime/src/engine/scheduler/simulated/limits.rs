@@ -12,10 +12,10 @@ use crate::engine::waiter::{JOIN, JOIN_SET, SCOPE, STD_SCOPE};
 
 const DEFAULT_STEPS: u64 = 10_000_000;
 const DEFAULT_STALLED_STEPS: u64 = 1_000_000;
-/// Without a limit on steps from the user, one wait of the first fiber may exceed only one of these
-/// two, unless it has a deadline. That finds most deadlocks long before [`DEFAULT_STEPS`].
-/// In a join or a scope, the wait counts from the last step of a fiber that is being joined, or
-/// that belongs to a scope or a set.
+/// If the user has set no limit on steps, the run fails when one wait of the first fiber without a
+/// deadline exceeds both this limit and the next. That finds most deadlocks long before
+/// [`DEFAULT_STEPS`]. In a join or a scope, the wait counts from the last step of a fiber that is
+/// being joined, or that belongs to a scope or a set.
 const WAIT_STEPS: u64 = 50_000;
 const WAIT_TIME: Duration = Duration::from_secs(3600);
 /// A deadline that is further away counts as none. An unlimited RPC call has such a deadline.
@@ -25,7 +25,7 @@ const FAR: Duration = Duration::from_secs(100 * 86_400);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) steps: Option<u64>,
-    /// Steps in a row at one virtual time.
+    /// The most steps in a row at one virtual time.
     pub(crate) stalled_steps: u64,
     pub(crate) time: Option<Duration>,
 }

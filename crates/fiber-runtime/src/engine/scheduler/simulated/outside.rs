@@ -67,7 +67,8 @@ impl Worker {
     }
 }
 
-/// Whether a thread may go on without the help of another one. True if `/proc` does not say.
+/// Whether a thread may go on without the help of another one. Returns true if `/proc` does not
+/// say.
 fn is_any_thread_active() -> bool {
     let Ok(threads) = fs::canonicalize("/proc/self/task").and_then(fs::read_dir) else { return true };
     let waiting = WAITING.lock(|threads| threads.clone());

@@ -57,7 +57,7 @@ impl SimState {
             park::yield_uncancelled();
             if process.ids() == before && !self.leak_if_stuck(process) {
                 if pause > LONGEST_PAUSE && process.has_leaked() {
-                    // They may poll for the work of a leaked fiber.
+                    // The remaining fibers may poll for work that a leaked fiber would have done.
                     let is_parked = |fiber: &Fiber| fiber.header().phase.get() == Phase::Parked;
                     process.fibers().into_iter().filter(is_parked).for_each(|fiber| self.leak_soon(fiber));
                     continue;

@@ -27,7 +27,7 @@ impl Running {
         static REGISTER: Once = Once::new();
 
         if !cfg!(miri) {
-            // SAFETY: the handler may run at any time. A failure is want of memory.
+            // SAFETY: the handler may run at any time. The call fails only for lack of memory.
             REGISTER.call_once(|| _ = unsafe { libc::atexit(fail_unseen_exit) });
         }
         PROCESS.store(std::process::id(), Ordering::Relaxed);

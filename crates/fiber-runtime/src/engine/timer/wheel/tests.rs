@@ -28,7 +28,7 @@ fn disarm(wheel: &mut Wheel, node: &TimerNode) {
 
 #[test]
 fn it_fires_what_a_sorted_list_would_fire() {
-    // Under miri, which takes a thousand times as long, a few.
+    // Under miri, which is a thousand times slower, one seed is enough.
     for seed in 0..if cfg!(miri) { 1 } else { 50 } {
         let mut random = SplitMix64::new(seed);
         let timers = nodes(64);

@@ -1,9 +1,9 @@
 //! Channels of `std` and `crossbeam-channel` between fibers of one worker.
 //!
 //! A thread that waits for a channel leaves a context there: its handle, by which it is woken, and
-//! the number of its thread. A sender passes over contexts with its own number, for no thread can
-//! wait and send at the same time. Fibers of a worker can. So the context of a fiber gets a number
-//! that no thread has:
+//! the number of its thread. A sender passes over contexts with its own number, because no thread
+//! can wait and send at the same time. Fibers of a worker can. So the context of a fiber gets a
+//! number that no thread has:
 //!
 //! ```text
 //!   fiber A: receives, waits             fiber B, same worker: sends
@@ -25,14 +25,16 @@ use std::thread::{self, ThreadId};
 
 use super::{Map, Range};
 
-/// Words of a context behind its two counts: operation, packet, handle and number, in some order.
+/// The words of a context after its two reference counts. They hold the operation, the packet, the
+/// handle and the number, in some order.
 const WORDS: std::ops::Range<usize> = 2..6;
 
 /// The path of [`MODEL`].
 pub(super) const MODEL_PATH: &str = "fiber_runtime::engine::fiber::thread_locals::exchange::channel::MODEL";
 
 thread_local! {
-    /// Declared as the copies of the number are, so it shows their bytes once they are initialised.
+    /// This is declared like the libraries' copies of the thread's number, so it shows what their
+    /// bytes are once they are initialised.
     static MODEL: ThreadId = thread::current().id();
 }
 
@@ -48,7 +50,7 @@ pub(super) fn renumber(map: &Map, object: *mut u8, number: usize) {
     // SAFETY: std registers the destructor of a thread-local when the value is there: a counted
     // pointer, or null.
     let context = unsafe { object.cast::<*const AtomicUsize>().read() };
-    // A std that has something else there, as a flag, is not known here.
+    // A version of std that stores something else there, such as a flag, is not supported.
     if context.is_null() || !context.is_aligned() {
         return;
     }
@@ -58,7 +60,8 @@ pub(super) fn renumber(map: &Map, object: *mut u8, number: usize) {
     // Relaxed, here and below: the lock of a channel publishes the context.
     let mut places = words.filter(|word| {
         let word = word.load(Ordering::Relaxed);
-        // Either the thread's number or the address of a thread-local.
+        // A context identifies its thread by the thread's number, or by the address of a
+        // thread-local.
         word == of_thread || map.offset_of(ptr::without_provenance_mut(word)) < map.size
     });
     if let (Some(place), None) = (places.next(), places.next()) {

@@ -36,7 +36,8 @@ pub(super) struct Module {
     size: usize,
 }
 
-/// The object in whose block of the calling thread the thread-local at `anchor` is.
+/// Returns the loaded object whose block of thread-locals, on the calling thread, contains the
+/// address `anchor`.
 pub(super) fn module_of(anchor: usize) -> Result<Module, ThreadLocalsError> {
     struct Search {
         anchor: usize,
@@ -44,7 +45,7 @@ pub(super) fn module_of(anchor: usize) -> Result<Module, ThreadLocalsError> {
     }
 
     /// # Safety
-    /// For `dl_iterate_phdr`, with a `Search`.
+    /// The callback of `dl_iterate_phdr`. Its last argument points to a `Search`.
     unsafe extern "C" fn look(info: *mut libc::dl_phdr_info, _: usize, search: *mut c_void) -> c_int {
         // SAFETY: libc calls this with an object's description and our own pointer, both valid
         // during the call.
@@ -52,7 +53,7 @@ pub(super) fn module_of(anchor: usize) -> Result<Module, ThreadLocalsError> {
         if info.dlpi_phdr.is_null() {
             return 0;
         }
-        // SAFETY: libc's promise about the object's headers.
+        // SAFETY: libc guarantees that the object has this many headers at this address.
         let headers = unsafe { slice::from_raw_parts(info.dlpi_phdr, info.dlpi_phnum.into()) };
         let Some(tls) = headers.iter().find(|header| header.p_type == libc::PT_TLS) else { return 0 };
         // Null if this thread has no block for the object yet.
@@ -85,7 +86,7 @@ pub(super) fn module_of(anchor: usize) -> Result<Module, ThreadLocalsError> {
     }
 
     let mut search = Search { anchor, found: None };
-    // SAFETY: the function fits, and the search outlives the call.
+    // SAFETY: the callback has the expected signature, and the search outlives the call.
     unsafe { libc::dl_iterate_phdr(Some(look), (&raw mut search).cast()) };
     search.found.ok_or(ThreadLocalsError::NotBuilt)
 }
@@ -146,7 +147,8 @@ impl Module {
                 names.shared.push(symbol.name);
             }
         }
-        // Two versions of a library have two of each; two names of one are one range.
+        // Two versions of a library have separate thread-locals. Two names of the same thread-local
+        // give one range.
         ranges.sort_unstable_by_key(|range| (range.offset, range.length));
         ranges.dedup();
         let is_apart = |pair: &[Range]| pair[0].offset + pair[0].length <= pair[1].offset;
@@ -178,7 +180,8 @@ impl Module {
     }
 }
 
-/// Whether a symbol is that of the static `path`: std's macro puts the value a few levels below.
+/// Whether a symbol belongs to the static `path`. std's macro nests the value a few levels below
+/// that path.
 pub(super) fn is_named(symbol: &str, path: &str) -> bool {
     without_generics(symbol).strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
@@ -224,7 +227,7 @@ const SYMBOL_TABLE: u32 = 2;
 const TLS_TYPE: u8 = 6;
 /// The bytes of a symbol table that are read at a time.
 const PIECE_BYTES: usize = SYMBOL_BYTES * 4096;
-/// A longer name is not looked at.
+/// Longer names of symbols are ignored.
 const MOST_NAME_BYTES: usize = 1024;
 
 /// The symbol table of a 64-bit little-endian ELF file.
@@ -246,7 +249,7 @@ impl SymbolTable {
         }
         let table = number(&header, 0x28, 8);
         if number(&header, 0x3a, 2) != SECTION_BYTES as u64 {
-            // No sections at all.
+            // The file has no sections.
             return Ok(None);
         }
         let mut sections = vec![0; number(&header, 0x3c, 2) as usize * SECTION_BYTES];
@@ -370,7 +373,7 @@ mod tests {
         let anchor = super::super::ANCHOR.with(|anchor| ptr::from_ref(anchor).addr());
         let module = module_of(anchor).unwrap();
         assert!(module.map(anchor).is_ok());
-        // As if the thread-local were elsewhere than its symbol says.
+        // The shifted block simulates a thread-local that is not where its symbol says.
         let moved = Module { block: module.block - 8, ..module_of(anchor).unwrap() };
         assert_eq!(moved.map(anchor).err(), Some(ThreadLocalsError::OtherProgram));
     }

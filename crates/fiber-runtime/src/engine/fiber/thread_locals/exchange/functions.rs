@@ -11,7 +11,7 @@ pub(super) const STATIC_TYPE: u8 = 1;
 pub(super) const FUNCTION_TYPE: u8 = 2;
 /// The bytes of names that are read at a time.
 const PIECE_BYTES: usize = 1 << 20;
-/// The part is not further from the beginning of a name.
+/// The searched part of a name begins at most this many bytes after the beginning of the name.
 const MOST_BYTES_BEFORE: usize = 1024;
 
 /// The addresses of the functions whose symbols contain `part`. `base` is the difference
@@ -20,7 +20,7 @@ pub(super) fn functions(table: &SymbolTable, part: &[u8], base: usize) -> io::Re
     addresses(table, FUNCTION_TYPE, part, base)
 }
 
-/// As [`functions`], for symbols of the type `wanted`.
+/// Works as [`functions`], for symbols of the type `wanted`.
 pub(super) fn addresses(
     table: &SymbolTable,
     wanted: u8,
@@ -61,7 +61,8 @@ fn names_with(table: &SymbolTable, part: &[u8]) -> io::Result<Vec<u64>> {
         if at + count as u64 == length {
             break;
         }
-        // A name may be in two pieces: then the second one has all of it up to the part.
+        // A name may span two pieces. The pieces overlap, so that the second has the name from its
+        // beginning to the searched part.
         at += (count - MOST_BYTES_BEFORE) as u64;
     }
     found.sort_unstable();
@@ -91,7 +92,7 @@ mod tests {
     #[test]
     fn names_are_found_wherever_they_are_in_the_table() {
         let name = b"_ZN10rayon_core5sleep5Sleep16wake_any_threads17h0123456789abcdefE\0";
-        // At the beginning, across the end of a piece, and at the end.
+        // The names lie at the beginning, across the end of a piece, and at the end.
         let places = [1, PIECE_BYTES - 20, PIECE_BYTES * 5 / 2];
         let mut names = vec![b'x'; places[2] + name.len()];
         names[0] = 0;

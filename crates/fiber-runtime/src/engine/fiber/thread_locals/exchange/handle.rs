@@ -2,8 +2,9 @@
 //!
 //! A thread has one handle, and `park` waits for a word in it. One waiter at a time may do so: when
 //! two fibers of a worker share the handle, the second spins on the word of the first, and takes
-//! wakes that are not its own. So a fiber that waits keeps the handle that it has, for others may
-//! have copies of it by which they wake the fiber. The thread gets a new one for its other fibers:
+//! wakes that are not its own. So a fiber that waits keeps the handle that it has, because others
+//! may have copies of it by which they wake the fiber. The thread gets a new one for its other
+//! fibers:
 //!
 //! ```text
 //!                                        the thread's handle       fiber A has      fiber B has
@@ -21,8 +22,8 @@
 //! A fiber may make a copy, wait for something else, and park later: `std::thread::scope` does so.
 //! If another fiber parked meanwhile, it would keep the handle of that copy, and the wake-up would
 //! arrive there. So a fiber also keeps the handle when it waits for a descriptor, a lock of `std`
-//! or a time while there are copies ([`keep_copied_handle`]). The thread-locals in which libraries
-//! keep copies ([`super::KNOWN`]) each fiber has for itself.
+//! or a time while there are copies ([`keep_copied_handle`]). Each fiber also has its own
+//! thread-locals in which libraries keep copies ([`super::KNOWN`]).
 //!
 //! Other waits do not look for copies. To make up for that, a fiber that parks looks at its
 //! condition again and again: `park` returns after an eighth of the time that the fiber has waited,
@@ -44,21 +45,24 @@ use crate::engine::scheduler::worker::Worker;
 /// How long a fiber waits before it looks at its condition again, at least and at most.
 const SHORTEST: Duration = Duration::from_millis(10);
 const LONGEST: Duration = Duration::from_secs(1);
-/// A wait that begins later than this after the last look is another wait.
+/// A wait that begins more than this long after the last check of the condition counts as a new
+/// wait.
 const SAME_WAIT: Duration = Duration::from_millis(1);
 
-/// Bytes of a handle: name, number, and the word.
+/// The size of a handle's data, which are the name, the number, and the word that `park` waits for.
 const BYTES: usize = 32;
-/// Where the count of its copies is, before it.
+/// The count of a handle's copies lies this many bytes before its data.
 const COUNT: usize = 2 * size_of::<usize>();
-/// Smaller values of the thread-local are no handles, but say that there is none yet or any more.
+/// Smaller values of the thread-local are not handles. They say that the thread has no handle yet,
+/// or has dropped it.
 const FIRST: usize = 8;
 
 /// The handle that a fiber or a worker has for itself.
 ///
 /// # Invariants
-/// Null if there is none. Else, while the owner runs, its own handle is in the thread-local and the
-/// thread's is here; otherwise the other way round.
+/// The pointer is null if the owner has no handle of its own. Otherwise, while the owner runs, its
+/// own handle is in the thread-local and the thread's is here. While it does not run, they are the
+/// other way round.
 #[derive(Default)]
 pub(super) struct OwnHandle {
     handle: Cell<*mut ()>,
@@ -70,7 +74,7 @@ pub(super) struct OwnHandle {
 }
 
 impl OwnHandle {
-    /// The owner leaves the processor, or is back.
+    /// Exchanges the owner's handle and the thread's, when the owner is suspended or resumed.
     pub(super) fn exchange(&self, map: &Map) {
         if let Some(current) = map.current().filter(|_| !self.handle.get().is_null()) {
             // A simulated thread that C code has started has no handle yet.
@@ -86,7 +90,7 @@ impl OwnHandle {
         }
     }
 
-    /// The owner's use ends, and it does not run: gives its handle up.
+    /// Drops the owner's handle. The owner must not be running.
     pub(super) fn end(&self, map: &Map) {
         #[cfg(feature = "sim-std")]
         self.thread_id.set(None);
@@ -140,15 +144,15 @@ impl Map {
     }
 }
 
-/// `thread::current`, which reads the thread-local that [`Map::current`] gives access to. The
-/// compiler takes the two for different variables: so it must not know which function is called
-/// here, or it could move a write to the one behind a read of the other.
+/// Calls `thread::current`, which reads the thread-local that [`Map::current`] gives access to. The
+/// compiler regards the two as different variables. So it must not know which function is called
+/// here, or it could move a write to the one after a read of the other.
 fn std_handle() -> Thread {
     std::hint::black_box(thread::current as fn() -> Thread)()
 }
 
-/// Makes another handle of the calling thread, which belongs to the caller. None if std's are made
-/// in another way than this module knows, or the thread ends.
+/// Creates another handle of the calling thread, which belongs to the caller. Returns `None` if std
+/// lays its handles out in an unknown way, or if the thread is ending.
 fn another(current: &Cell<*mut ()>) -> Option<*mut ()> {
     if (1..FIRST).contains(&current.get().addr()) {
         return None;
@@ -171,9 +175,9 @@ fn another(current: &Cell<*mut ()>) -> Option<*mut ()> {
             place.add(1).write(length);
         }
     }
-    // `new` and the thread-local.
+    // The two copies are `new` and the one in the thread-local.
     let is_known = copies(new_at) == 2 && new.id() == model.id() && new.name() == model.name();
-    // The handle stays alive in any case: what is not known is not freed.
+    // A handle with an unknown layout is leaked, because freeing it might be unsound.
     is_known.then_some(new_at)
 }
 
@@ -189,7 +193,7 @@ fn name_in(handle: *const usize, thread: &Thread) -> Option<usize> {
 /// How many copies of a handle there are.
 fn copies(handle: *mut ()) -> usize {
     let count = handle.wrapping_byte_sub(COUNT).cast::<AtomicUsize>();
-    // Relaxed: a hint, but for a handle that only the caller has.
+    // Relaxed: the count is only a hint, unless the caller alone has the handle.
     // SAFETY: the handle is alive, behind the two counts of its `Arc`.
     unsafe { (*count).load(Ordering::Relaxed) }
 }
@@ -200,8 +204,8 @@ pub(crate) fn handle_of_thread() -> Option<Range<usize>> {
     (handle >= FIRST).then_some(handle..handle + BYTES)
 }
 
-/// The calling fiber, if there is one, is about to let others run. If the thread's handle has
-/// copies, one may be the fiber's: then it keeps the handle.
+/// Lets the calling fiber keep the thread's handle if that handle has copies, because one of them
+/// may be the fiber's. Call it before a fiber lets others run.
 #[inline]
 pub(crate) fn keep_copied_handle() {
     if has_copied_handle() {
@@ -261,7 +265,7 @@ fn keep_handle() {
 pub(crate) struct Parking {
     /// When the fiber began to wait.
     since: Instant,
-    /// When it looks at its condition again.
+    /// When the fiber checks its condition again.
     pub(crate) look: Instant,
 }
 
@@ -283,7 +287,7 @@ impl Parking {
         })?
     }
 
-    /// The wait has ended without a wake-up: the next one is its continuation.
+    /// Records that the wait has ended without a wake-up, so that the next wait continues it.
     pub(crate) fn end_without_wake(self) {
         Worker::with_current_fiber(|_, fiber| {
             fiber.extras().thread_locals.handle.waited.set(Some((self.since, Instant::now())));

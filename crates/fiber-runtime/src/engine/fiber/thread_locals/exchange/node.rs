@@ -1,5 +1,5 @@
-//! The queue nodes of `parking_lot`, which make a thread-local per thread impossible to share and
-//! to exchange.
+//! Handles the queue nodes of `parking_lot`, a thread-local that fibers can neither share nor
+//! exchange.
 //!
 //! `parking_lot` has one node for each thread. While the thread waits for a lock, the node is in a
 //! queue, and other threads write to it. Two fibers of a worker that wait at the same time would
@@ -12,8 +12,8 @@
 //! remains, the destructor of the node only counts, and no other fiber gets this node.
 //!
 //! Making a node may wait for the lock of a queue. std must not find the node destroyed by another
-//! fiber after that, so a fiber keeps its worker while it waits for such a lock. Only running
-//! threads hold one, for some list operations.
+//! fiber after that, so a fiber keeps its worker while it waits for such a lock. That is short,
+//! because only running threads hold such a lock, and only for a few list operations.
 
 use std::ops::Range;
 use std::ptr;
@@ -50,13 +50,14 @@ impl Node {
         Node { offset, fresh, destroy: AtomicUsize::new(0) }
     }
 
-    /// `object` has been made on the calling thread, and std registers its destructor. If it is
-    /// this node and the thread drives a worker, destroys it, and returns true.
+    /// Handles std's registration of a destructor for `object`, which the calling thread has just
+    /// created. If `object` is this node and the thread drives a worker, destroys it and returns
+    /// true.
     pub(super) fn has_registered(&self, map: &Map, destroy: Destroy, object: *mut u8) -> bool {
         if map.offset_of(object) != self.offset {
             return false;
         }
-        // Relaxed: the address of a function.
+        // Relaxed: the value is the address of a function, and publishes no data.
         self.destroy.store(destroy as *const () as usize, Ordering::Relaxed);
         if Worker::with_current(|_| ()).is_none() {
             return false;
@@ -73,7 +74,7 @@ impl Node {
         (self.offset..self.offset + self.fresh.len()).contains(&offset)
     }
 
-    /// The calling thread begins to drive a worker, and does without its node from now on.
+    /// Makes a thread that begins to drive a worker do without its node from now on.
     pub(super) fn leave_out(&self, map: &Map, is_simulated: bool) {
         let place = map.block().wrapping_add(self.offset);
         match self.destroy.load(Ordering::Relaxed) {

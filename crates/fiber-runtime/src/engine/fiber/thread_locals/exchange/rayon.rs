@@ -3,12 +3,13 @@
 //! A thread outside of a pool gives rayon a job with the address of a latch that is in its
 //! thread-locals, then wakes a thread of the pool, and then waits for the latch. Other threads set
 //! it, so its bytes cannot be exchanged, and two fibers of a thread must not use it at once. So a
-//! fiber has to keep its worker from the job to the end of the wait. Nothing in memory shows that
-//! it is in between. But to wake a thread takes a lock, and the functions that do it have symbols.
+//! fiber has to keep its worker from the job to the end of the wait. Nothing in memory shows that a
+//! fiber is between those two points. But waking a thread takes a lock, and the functions that do
+//! so can be recognised by their symbols.
 //!
 //! A thread of a pool that drives a worker (`use_caller`) has one place to sleep, and expects that
 //! its jobs are nested. So its fibers sleep as the thread would. rayon yields before it sleeps, and
-//! these yields must not lead to other fibers either. Those of the jobs may.
+//! these yields must not lead to other fibers either. Yields inside the jobs may.
 
 use std::io;
 use std::ops::Range;

@@ -144,7 +144,7 @@ pub(crate) fn flock(fd: RawFd, operation: c_int) -> Option<isize> {
 /// if the plain call does the same.
 ///
 /// # Safety
-/// As for libc's `fcntl`.
+/// The conditions of libc's `fcntl` apply.
 #[inline]
 pub(crate) unsafe fn fcntl(fd: RawFd, command: c_int, argument: usize) -> Option<isize> {
     let kind = match command {
@@ -154,10 +154,10 @@ pub(crate) unsafe fn fcntl(fd: RawFd, command: c_int, argument: usize) -> Option
     };
     let lock = Lock { owner: caller()?.0, fd, file: FileId::of(fd)?, kind };
     if lock.is_of_process() {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         return unsafe { lock_for_process(lock, command, ptr::with_exposed_provenance_mut(argument)) };
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let attempt = |may_block| unsafe { sys::fcntl_raw(fd, set_command(may_block), argument) };
     let result = lock.take(command == libc::F_OFD_SETLKW, attempt);
     if result >= 0 {
@@ -171,7 +171,8 @@ pub(crate) unsafe fn fcntl(fd: RawFd, command: c_int, argument: usize) -> Option
 /// `argument` points to a `flock`, at any alignment, which may be written if `command` is
 /// `F_GETLK`.
 unsafe fn lock_for_process(lock: Lock, command: c_int, argument: *mut libc::flock) -> Option<isize> {
-    // SAFETY: the caller's promise; `F_GETFL` reads flags and has no argument.
+    // SAFETY: the caller meets this function's conditions; `F_GETFL` reads flags and has no
+    // argument.
     let (asked, flags) = unsafe { (argument.read_unaligned(), sys::fcntl_raw(lock.fd, libc::F_GETFL, 0)) };
     let access = flags as c_int & libc::O_ACCMODE;
     let lacks_access = matches!(
@@ -199,7 +200,7 @@ unsafe fn lock_for_process(lock: Lock, command: c_int, argument: *mut libc::floc
     let result = call(libc::F_OFD_GETLK);
     if result >= 0 {
         let answer = if wanted.l_type == UNLOCK { libc::flock { l_type: UNLOCK, ..asked } } else { wanted };
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         unsafe { argument.write_unaligned(answer) };
     }
     Some(result)

@@ -5,8 +5,8 @@
 //! thread closes ([`closing`]). The table belongs to the real process, because a `File` may leave
 //! its simulation and its thread.
 //!
-//! - [`numbers`]: keeps a `File` that outlives its host away from the files of others.
-//! - [`locks`]: `flock` and record locks, with each host as a process of its own.
+//! - [`numbers`] keeps a `File` that outlives its host from reaching the files of other hosts.
+//! - [`locks`] implements `flock` and record locks, and treats each host as a process of its own.
 
 pub(crate) mod locks;
 mod numbers;
@@ -104,7 +104,7 @@ impl FileId {
 pub(crate) unsafe fn adopt(fd: RawFd) -> RawFd {
     let Some((owner, opener)) = adopter(fd) else { return fd };
     let adopted = with_table(|table| {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets this function's conditions.
         let fd = unsafe { table.numbers.relocate(fd, |number| table.open.contains_key(&number)) };
         table.insert(fd, owner, opener);
         fd
@@ -120,7 +120,7 @@ pub(crate) unsafe fn adopt(fd: RawFd) -> RawFd {
 #[inline]
 pub(crate) unsafe fn system_call(number: c_long, arguments: [usize; 6]) -> isize {
     let [a, b, c, d, e, f] = arguments;
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller meets this function's conditions.
     let result = unsafe { sys::syscall6(number, a, b, c, d, e, f) };
     if result < 0 || !is_simulated() {
         return result;
@@ -128,7 +128,7 @@ pub(crate) unsafe fn system_call(number: c_long, arguments: [usize; 6]) -> isize
     let ends = match number {
         libc::SYS_pipe2 => arguments[0],
         libc::SYS_socketpair => arguments[3],
-        // It changes the descriptor that it is given.
+        // With an existing descriptor, this call changes that descriptor and opens none.
         libc::SYS_signalfd4 if arguments[0] as RawFd >= 0 => return result,
         // SAFETY: the descriptor is new.
         _ if OPENING.contains(&number) => return unsafe { adopt(result as RawFd) } as isize,
@@ -237,7 +237,8 @@ impl SimState {
 fn end_owners(is_closed: impl Fn(&Open) -> bool, is_released: impl Fn(&Lock) -> bool) {
     let closed = with_table(|table| {
         let loses_descriptor = |lock: &Lock| table.open.get(&lock.fd).is_some_and(&is_closed);
-        // A close alone leaves the lock to a mapping of the file, or to a child that is starting.
+        // A close alone would not release the lock while a mapping of the file, or a starting child
+        // process, still refers to the open file.
         table
             .locks
             .extract_if(.., |lock| is_released(lock) || loses_descriptor(lock))

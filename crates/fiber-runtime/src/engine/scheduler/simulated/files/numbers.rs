@@ -21,7 +21,8 @@ use crate::sys;
 const END: RawFd = 1024;
 
 pub(super) struct Numbers {
-    /// The queue has each number from half of this one up to it, open or not.
+    /// The end of the range of numbers. The queue has every number from `end / 2` up to `end`,
+    /// whether it is open or not.
     end: RawFd,
     queue: VecDeque<RawFd>,
     revoked: BTreeSet<RawFd>,
@@ -33,7 +34,8 @@ impl Numbers {
     }
 
     /// Moves `fd` to the first free number of the queue, or else above the queue. Returns the new
-    /// number, or `fd` if there is none. `is_taken` saves the question to the kernel.
+    /// number, or `fd` if there is none. `is_taken` reports numbers that are known to be in use,
+    /// which saves a system call for each.
     ///
     /// # Safety
     /// The caller owns `fd`, and nothing else knows its number.
