@@ -16,7 +16,7 @@ pub enum CrossSlotEffect {
     Refused,
     /// A script uses a key of another slot than its own.
     UndeclaredKey,
-    /// A script calls a command about all keys.
+    /// A script calls a command about all keys. It could reach only one shard, so shards refuse it.
     OneShard,
     NotAtomic,
 }
@@ -43,7 +43,7 @@ impl CrossSlotEffect {
                 "the script uses keys of several slots, and fails if they are in two shards",
             ),
             CrossSlotEffect::OneShard => {
-                ("one_shard", "the script lists, counts or flushes all keys, and reaches only its own shard")
+                ("one_shard", "the script lists, counts or flushes all keys, which shards refuse")
             }
             CrossSlotEffect::NotAtomic => ("not_atomic", "with shards it is not atomic"),
         }
@@ -141,10 +141,8 @@ impl Reach {
         if !spec.has_one_key() && row_refuses(spec, &words) {
             return Reach::Beyond(CrossSlotEffect::Refused);
         }
-        match spec.route(database, &words) {
-            Route::All if words.iter().any(|word| slot_of_pattern(word).map(Route::Slot) == Some(own)) => {
-                self
-            }
+        let route = tagged_prefix(spec, words).map(|prefix| Route::Slot(slot(prefix)));
+        match route.unwrap_or_else(|| spec.route(database, &words)) {
             Route::All => Reach::Beyond(CrossSlotEffect::OneShard),
             route => match own.with(route) {
                 Route::MultiShard | Route::Refused => Reach::Beyond(CrossSlotEffect::UndeclaredKey),
@@ -154,11 +152,17 @@ impl Reach {
     }
 }
 
-/// The slot of all keys that match a pattern, if it has a hash tag before its first wildcard.
-fn slot_of_pattern(pattern: &[u8]) -> Option<u16> {
+/// Returns the text before the first wildcard in the pattern of `KEYS` or `SCAN`, if that text has
+/// a hash tag. All matching keys then have the slot of that text.
+pub(super) fn tagged_prefix<'a>(spec: &Spec, words: &[&'a [u8]]) -> Option<&'a [u8]> {
+    let pattern = match spec.name {
+        "keys" => words[1],
+        "scan" => words[2..].chunks_exact(2).rfind(|option| option[0].eq_ignore_ascii_case(b"match"))?[1],
+        _ => return None,
+    };
     let prefix = pattern.split(|byte| b"*?[\\".contains(byte)).next()?;
     let tag_end = prefix.iter().skip_while(|byte| **byte != b'{').position(|byte| *byte == b'}')?;
-    (tag_end > 1).then(|| slot(prefix))
+    (tag_end > 1).then_some(prefix)
 }
 
 /// Whether a pattern of `SORT` may name a key of another slot. A hash tag before its star rules

@@ -10,6 +10,7 @@ use kv_protocol::slots::FIRST_SHARD;
 use kv_protocol::table::keys::{KeySpec, Positions};
 use kv_script::{self, Code, Commands, Invocation};
 
+use super::cross_slot::tagged_prefix;
 use super::renames::Meaning;
 use super::reserved_keys::{keep, kept, names};
 use super::routines::{Rights, Routine, SCRIPTS};
@@ -327,6 +328,8 @@ impl Calls<'_, '_> {
     /// Executes a command. An error means that it was refused. The texts are those of Redis.
     fn execute(&mut self, words: &[&[u8]]) -> Result {
         const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
+        const NEEDS_ALL_SHARDS: &str = "ERR with shards, a script cannot list, count or flush all keys. Send \
+            the command without a script, or begin its pattern with a hash tag";
         // Clients do not have `REVISION`, so no rule of a user is about it.
         let spec = find(&words).filter(|spec| !spec.has(INTERNAL) && !spec.lacks_subcommand(&words));
         let spec = spec.ok_or_else(|| unknown_command(words[0]))?;
@@ -347,6 +350,13 @@ impl Calls<'_, '_> {
             return Ok(Reply::Null);
         };
         self.note_reach(spec, words);
+        if spec.has(ALL_SHARDS) && self.batch.ownership().is_some() {
+            // A script runs in one shard, so it would miss the keys of the other shards.
+            let prefix = tagged_prefix(spec, words).ok_or(NEEDS_ALL_SHARDS)?;
+            if !self.batch.admit(self.database, prefix) {
+                return Ok(Reply::Null);
+            }
+        }
         let now = self.batch.now();
         match spec.run {
             Run::Local(Local::Time) => Ok(Reply::Array(

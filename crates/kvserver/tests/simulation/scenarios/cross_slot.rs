@@ -33,10 +33,13 @@ const CASES: &[(&str, &str, &str)] = &[
     ("CALL 2 a b GET a", "eval", "refused"),
     ("CALL 1 a SORT {a}list BY weight*", "eval", "refused"),
     ("CALL 1 a INCR b", "eval", "undeclared_key"),
+    ("CALL 1 a SCAN 0 MATCH {b}*", "eval", "undeclared_key"),
     ("CALL 0 MGET a b", "eval", "undeclared_key"),
     ("MULTI\nGET a\nCALL 0 GET b\nEXEC", "transaction", "undeclared_key"),
     ("CALL 1 a KEYS *", "eval", "one_shard"),
-    ("CALL 1 a SCAN 0 MATCH {b}*", "eval", "one_shard"),
+    ("CALL 1 a SCAN 0 MATCH {a}* MATCH *", "eval", "one_shard"),
+    ("CALL 0 DBSIZE", "eval", "one_shard"),
+    ("CALL 0 RANDOMKEY", "eval", "one_shard"),
     ("CALL 1 a FLUSHDB", "eval", "one_shard"),
 ];
 
@@ -90,10 +93,28 @@ fn shards_refuse_only_what_was_predicted() {
                 assert_eq!(has_error(&reply), failing.contains(effect), "{request}: {reply:?}");
             }
         };
-        check(&["refused"]);
+        check(&["refused", "one_shard"]);
         assert_eq!(trace::count("the script lists, counts or flushes all keys"), 1);
         cluster.move_slot("a", 1).unwrap();
         cluster.await_moves();
-        check(&["refused", "undeclared_key"]);
+        check(&["refused", "one_shard", "undeclared_key"]);
+    });
+}
+
+#[test]
+fn a_script_lists_all_matching_keys_or_fails() {
+    scenario(Layout { shards: 2, nodes: 1, ..Layout::default() }, |cluster| {
+        cluster.move_slot("a", 1).unwrap();
+        cluster.await_moves();
+        for shard in [0, 1] {
+            let mut client = cluster.leader(shard).connect();
+            client.call("MSET {a}1 1 {b}1 1");
+            assert_eq!(client.call(&expand("CALL 0 KEYS {a}*")).texts(), ["{a}1"]);
+            assert_eq!(client.call(&expand("CALL 0 KEYS {b}*")).texts(), ["{b}1"]);
+            for request in ["CALL 0 KEYS *1", "CALL 0 FLUSHALL"] {
+                assert_eq!(client.call(&expand(request)).error_code(), Some("ERR"), "{request}");
+            }
+            assert_eq!(client.call("DBSIZE").number(), 2);
+        }
     });
 }
