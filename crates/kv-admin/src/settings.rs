@@ -1,22 +1,32 @@
 //! The settings that `CONFIG SET` changes on all nodes.
 
+mod edits;
+mod overrides;
+
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use fiber_runtime::sync::Mutex;
 use kv_config::Config;
 use kv_config::stored::{MEMORY_SETTING, POLICY_SETTING};
 use kv_node::forward::barrier::ReadBarrier;
 use kv_node::group::{Answer, Forwarding, Group, RequestOptions};
 use kv_node::shards::{self, Port, Shards};
+use kv_node::storage::space::Space;
 use kv_protocol::command::{Call, Error, Program};
 use kv_store::keyspace::{RESERVED_DATABASE, reserved};
+
+use overrides::Overrides;
 
 pub struct StoredSettings {
     config: Arc<Config>,
     group: Arc<Group>,
     shards: Arc<Shards>,
     barrier: Arc<ReadBarrier>,
+    space: Arc<Space>,
+    /// What the data directory has. `None` until the edits of the configuration file are applied.
+    recorded: Mutex<Option<Overrides>>,
 }
 
 impl StoredSettings {
@@ -25,12 +35,15 @@ impl StoredSettings {
         group: &Arc<Group>,
         shards: &Arc<Shards>,
         barrier: &Arc<ReadBarrier>,
+        space: &Arc<Space>,
     ) -> Arc<StoredSettings> {
         Arc::new(StoredSettings {
             config: Arc::clone(config),
             group: Arc::clone(group),
             shards: Arc::clone(shards),
             barrier: Arc::clone(barrier),
+            space: Arc::clone(space),
+            recorded: Mutex::new(None),
         })
     }
 
@@ -59,6 +72,7 @@ impl StoredSettings {
             let _ = self.run_program(shards::write_without_effect(), deadline);
         }
         self.barrier.await_own_state(deadline);
+        self.record_overrides();
         Ok(true)
     }
 

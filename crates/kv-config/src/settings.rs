@@ -68,6 +68,8 @@ macro_rules! settings {
             pub witnesses: BTreeSet<u64>,
             /// Whether the configuration sets `protected_mode`, instead of leaving it at its default.
             pub names_protected_mode: bool,
+            /// Whether `max_memory` was left out, and follows the memory limit of the container.
+            pub derives_max_memory: bool,
         }
 
         /// All keys but those of nodes, in the order of the reference.
@@ -83,6 +85,7 @@ macro_rules! settings {
                     zones: BTreeMap::new(),
                     witnesses: BTreeSet::new(),
                     names_protected_mode: false,
+                    derives_max_memory: false,
                 }
             }
         }
@@ -252,7 +255,7 @@ settings! {
     activedefrag: bool = "on", "on or off", switch,
         "Whether the node defragments its memory when the resident size exceeds what it counts. Without that, values that change in size can take several times max_memory. CONFIG SET activedefrag changes it for one node, until its restart.";
     maxmemory_policy: Option<Stored> = "", "a policy of Redis, empty for noeviction", declared("maxmemory-policy"),
-        "Which keys are evicted at max_memory, such as allkeys-lru. This key and the next eight are settings of CONFIG SET. A value of CONFIG SET or of a restore takes precedence over the file, also after a restart. CONFIG SET with the value of the file makes the file apply again. Equal on all nodes.", equal in Store;
+        "Which keys are evicted at max_memory, such as allkeys-lru. This key and the next eight are settings of CONFIG SET. A value of CONFIG SET or of a restore lasts through restarts, until you edit its key in the file and restart a node. With shards, the file of shard 0 counts. Equal on all nodes.", equal in Store;
     notify_keyspace_events: Option<Stored> = "", "letters of Redis, empty for none", declared("notify-keyspace-events"),
         "The classes of keyspace notifications, such as Ex for expired keys.";
     slowlog_log_slower_than: Option<Stored> = "", "microseconds, -1 for never, empty for 10000", declared("slowlog-log-slower-than"),

@@ -145,6 +145,7 @@ pub struct Node {
     sharing: Arc<Sharing>,
     archiver: Option<Arc<Archiver>>,
     lifecycle: Arc<Lifecycle>,
+    stored_settings: Arc<StoredSettings>,
     rdb_file: Option<Arc<RdbFile>>,
     consistency: Arc<ConsistencyCheck>,
     api: Arc<NodeApi>,
@@ -317,7 +318,7 @@ impl Node {
         let consistency =
             ConsistencyCheck::new(&config, &check_result, &space, &roster, &peers, &group, &reporter);
         let changes = MemberChanges::new(&config, &roster, &peers, &group, &members, &forwarder, &sharing);
-        let stored_settings = StoredSettings::new(&config, &group, &shards, &barrier);
+        let stored_settings = StoredSettings::new(&config, &group, &shards, &barrier, &space);
 
         // What the listeners serve.
         let raft = LateRaftService::new(&roster);
@@ -353,7 +354,7 @@ impl Node {
             dashboard: Arc::clone(&dashboard),
             changes: Arc::clone(&changes),
             feed: Arc::new(feed),
-            stored_settings,
+            stored_settings: Arc::clone(&stored_settings),
             lifecycle: Arc::clone(&lifecycle),
         };
         let service = KvService {
@@ -429,6 +430,7 @@ impl Node {
             archiver,
             reporter,
             lifecycle,
+            stored_settings,
             rdb_file,
             consistency,
             api: NodeApi::new(Box::new(calls.clone()), Box::new(calls.clone())),
@@ -469,6 +471,10 @@ impl Node {
         self.auditor.start();
         self.inquiries.start();
         self.topology.start();
+        // `redis-server` applies the settings of its configuration at each start.
+        if !self.lifecycle.is_redis_server {
+            self.stored_settings.start();
+        }
     }
 
     /// From now on requests are refused.

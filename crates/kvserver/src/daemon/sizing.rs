@@ -40,6 +40,7 @@ pub(super) fn fit_into_container(settings: &mut Settings, container_bytes: u64) 
         settings.memory_budget = left_by(data).max(MIN_BUDGET_BYTES);
     }
     if settings.max_memory == 0 {
+        settings.derives_max_memory = true;
         settings.max_memory = most_data(settings, memory).max(least_data);
     }
     let max_memory = settings.max_memory;

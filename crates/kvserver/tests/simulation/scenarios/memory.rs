@@ -9,6 +9,7 @@ use kvserver::daemon::sim::Work;
 use super::scenario;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout};
+use crate::machine::Machine;
 use crate::pace::{self, Size};
 use crate::simulate::{SETTLE_TIME, within};
 
@@ -241,5 +242,33 @@ fn a_follower_that_installs_a_snapshot_has_freed_its_keys_and_still_answers_righ
         assert_eq!(reader.call("GET key").text(), "new");
         pace::hold(&follower, None);
         within(SETTLE_TIME, || if has_keys() { Ok(()) } else { Err("it has no keys".to_owned()) });
+    });
+}
+
+#[test]
+fn the_first_node_that_restarts_with_an_edited_limit_replaces_that_of_config_set() {
+    scenario(Layout::default(), |cluster| {
+        let mut client = cluster.leader(0).connect();
+        let mut limit = |request: &str| {
+            client.call(request);
+            time::sleep(Duration::from_secs(2));
+            client.call("CONFIG GET maxmemory").texts()[1].to_owned()
+        };
+        let restart = |node: &Machine| {
+            node.kill();
+            cluster.boot_with(node, |config| config.settings.max_memory = 9_000_000);
+        };
+        let followers = cluster.followers(0);
+        assert_eq!(limit("CONFIG SET maxmemory 5000000"), "5000000");
+        restart(&followers[0]);
+        cluster.await_health();
+        assert_eq!(limit("PING"), "9000000");
+
+        // The edit is older than a `CONFIG SET` that the node has missed.
+        followers[1].kill();
+        assert_eq!(limit("CONFIG SET maxmemory 7000000"), "7000000");
+        restart(&followers[1]);
+        cluster.await_health();
+        assert_eq!(limit("PING"), "7000000");
     });
 }
