@@ -550,13 +550,19 @@ impl<T: Send + Sync + 'static> Listener<T> {
     /// ends them too.
     pub(crate) fn stop(&self, deadline: Instant) {
         self.stop_accepting();
-        while self.len() > 0 && time::now() < deadline {
-            for connection in self.list() {
+        self.end_connections(deadline, |_| true);
+    }
+
+    /// Ends the chosen connections: idle ones at once, and busy ones by `deadline`.
+    pub(crate) fn end_connections(&self, deadline: Instant, is_chosen: impl Fn(&T) -> bool) {
+        let chosen = || Vec::from_iter(self.list().into_iter().filter(|it| is_chosen(&it.data)));
+        while !chosen().is_empty() && time::now() < deadline {
+            for connection in chosen() {
                 connection.close();
             }
             time::sleep(Duration::from_millis(1));
         }
-        self.list().iter().for_each(|connection| connection.cancel());
+        chosen().iter().for_each(|connection| connection.cancel());
     }
 }
 

@@ -111,6 +111,10 @@ impl Client {
         call.iter().flat_map(|call| blocking::awaited_keys(&call.words)).map(|key| (database, key)).collect()
     }
 
+    pub(super) fn is_replica(&self) -> bool {
+        self.shown.lock(|shown| shown.is_replica)
+    }
+
     /// Whether its request waits for others: it is blocked, is a replica, or asks a Sentinel.
     /// A client that is blocked after a write does not count, because its wait can be interrupted.
     pub(super) fn is_waiting(&self) -> bool {
@@ -118,7 +122,7 @@ impl Client {
             || self.shown.lock(|shown| shown.is_replica || shown.command.starts_with("sentinel"))
     }
 
-    /// Whether it is blocked at a strict port, within a pipeline that must not be sent again.
+    /// Whether it is blocked within a pipeline that must not be sent again.
     pub(super) fn is_blocked_after_write(&self) -> bool {
         self.is_blocked_after_write.load(Ordering::Relaxed)
     }

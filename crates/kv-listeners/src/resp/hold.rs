@@ -90,11 +90,15 @@ impl Hold {
 }
 
 /// Ends the blocking commands that follow a write in their pipeline. A library resends the whole
-/// pipeline if its connection closes before the last reply.
-pub(super) fn interrupt_pipelines(blocked: &Blocked, connections: &[Arc<Connection<Client>>]) {
+/// pipeline if its connection closes before the last reply. Returns the IDs of their connections.
+pub(super) fn interrupt_pipelines(
+    blocked: &Blocked,
+    connections: &[Arc<Connection<Client>>],
+) -> BTreeSet<u64> {
     let ids =
         BTreeSet::from_iter(connections.iter().filter(|it| it.data.is_blocked_after_write()).map(|it| it.id));
     if !ids.is_empty() {
         blocked.unblock_each(|id| ids.contains(&id), End::Interrupted);
     }
+    ids
 }

@@ -5,11 +5,13 @@
 //!     └─────► +CONTINUE, for the source that the store takes over from ─┘   later state
 //! ```
 //!
+//! A node that stops sends the last round, and waits until the replica has read it.
+//!
 //! There is no backlog, so each reconnect is a full copy. Writers never wait for a replica: the
 //! [capture](kv_store::keyspace::capture) gives up on one that is too far behind.
 
 use std::io::{self, Write};
-use std::net::SocketAddr;
+use std::net::{Shutdown, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -232,7 +234,16 @@ impl<'a> Master<'a> {
             sender.cancel();
             let sent = sender.join().unwrap_or(Ok(()));
             watched.and(sent.map_err(|error| error.to_string()))
-        })
+        })?;
+        self.await_close().map_err(|error| error.to_string())
+    }
+
+    /// Ends the stream, and waits until the replica has read all of it. Closing the socket earlier
+    /// would reset the connection at the next acknowledgement, and discard the unsent bytes.
+    fn await_close(&self) -> io::Result<()> {
+        self.stream.shutdown(Shutdown::Write)?;
+        self.stream.set_read_deadline(Some(time::now() + TIMEOUT));
+        io::copy(&mut { self.stream }, &mut io::sink()).map(drop)
     }
 
     fn check_rights(&self) -> Result<(), String> {
@@ -273,6 +284,24 @@ impl<'a> Master<'a> {
             listener.fault().map_or(Ok(()), Err)?;
         }
         Ok(())
+    }
+}
+
+/// Lets the replicas of a node that stops receive all acknowledged writes, as Redis does. Waits for
+/// at most half of `stop_timeout_ms` from `began`.
+pub(super) fn await_replicas(server: &ServerState, began: Instant) {
+    let has_replicas = || server.listener.list().iter().any(|connection| connection.data.is_replica());
+    if !has_replicas() {
+        return;
+    }
+    let node = &server.node;
+    let time_limit = node.settings().stop_timeout_ms / 2;
+    // Without a leader, the replicas get the writes that this node has applied.
+    let current = node.state_now(began + time_limit / 2).map(|pin| pin.revision());
+    let revision = current.unwrap_or_else(|_| node.store().summary().revision);
+    node.redis_replicas().last_revision.get_or_init(|| revision);
+    while has_replicas() && time::now() < began + time_limit {
+        time::sleep(ROUND_PAUSE);
     }
 }
 
@@ -328,6 +357,7 @@ fn send_first(commands: &mut Commands<impl Write>, copy: Option<&Pin>, signals: 
     commands.out.flush()
 }
 
+/// Sends each later state, until the last one of a node that stops.
 fn send_rounds(
     master: &Master<'_>,
     listener: &Listener<'_>,
@@ -359,8 +389,12 @@ fn send_rounds(
             }
         }
         commands.out.flush()?;
+        let last = master.server.node.redis_replicas().last_revision.get();
+        if last.is_some_and(|last| old.revision() >= *last) {
+            return Ok(());
+        }
         time::sleep(ROUND_PAUSE);
-        listener.wait_until(ping);
+        listener.wait_until(time::now() + CHECK_PERIOD);
     }
 }
 

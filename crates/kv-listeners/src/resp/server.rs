@@ -22,14 +22,14 @@ use kv_store::redis::monitor::Monitors;
 use kv_store::redis::{NO_SUCH_DATABASE, Spec, session};
 
 use super::client::Client;
-use super::hold::HOLD;
+use super::hold::{HOLD, interrupt_pipelines};
 use super::local::hot_keys;
 use super::local::{connections, information, pausing, sentinel};
 use super::push::blocked::End;
 use super::push::redirects::INVALIDATE;
 use super::push::roll_call;
 use super::state::ServerState;
-use super::{Statistics, connection, drain};
+use super::{Statistics, connection, drain, replication};
 use crate::api::NodeApi;
 use crate::listener::{Full, Listener, ListenerOptions, Socket};
 use crate::resp::lifecycle::Lifecycle;
@@ -176,14 +176,20 @@ impl ServerHandle {
     }
 
     /// Accepts no more clients, ends idle connections, lets busy ones finish their batch within
-    /// `grace`, then ends them too.
+    /// `grace`, then ends them too. Redis replicas end last, when they have all writes.
     pub fn shutdown(&self, grace: Duration) {
         let state = &self.state;
         state.listener.stop_accepting();
         state.last_replies.begin();
         state.pause.end();
-        state.blocked.unblock(None, End::Stopping);
-        let deadline = time::now() + grace;
+        let interrupted = interrupt_pipelines(&state.blocked, &state.listener.list());
+        state.blocked.unblock_each(|id| !interrupted.contains(&id), End::Stopping);
+        let began = time::now();
+        let deadline = began + grace;
+        state.listener.end_connections(deadline, |client| !client.is_replica());
+        if !grace.is_zero() {
+            replication::await_replicas(state, began);
+        }
         state.listener.stop(deadline);
         state.registrar.stop_all(deadline.min(time::now() + state.timeouts.remote()));
         state.orphans.wake();

@@ -1,6 +1,7 @@
 //! `RedisReplicas`: the Redis servers that have their copy and follow this node.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Spin;
@@ -12,10 +13,14 @@ use super::StatusReporter;
 /// second.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// The name and the last acknowledgement of each connection. The change capture limits their
-/// number.
 #[derive(Default)]
-pub struct RedisReplicas(Spin<BTreeMap<u64, (String, Instant)>>);
+pub struct RedisReplicas {
+    /// The name and the last acknowledgement of each connection. The change capture limits their
+    /// number.
+    heard: Spin<BTreeMap<u64, (String, Instant)>>,
+    /// Set when the node stops: the revision that a replica gets before its connection ends.
+    pub last_revision: OnceLock<u64>,
+}
 
 /// The entry of one connection. It is removed when this is dropped.
 pub struct RedisReplica<'a> {
@@ -33,13 +38,13 @@ impl RedisReplicas {
 impl RedisReplica<'_> {
     pub fn note_acknowledgement(&self) {
         let entry = (self.name.clone(), time::now());
-        self.all.0.lock(|all| all.insert(self.id, entry));
+        self.all.heard.lock(|all| all.insert(self.id, entry));
     }
 }
 
 impl Drop for RedisReplica<'_> {
     fn drop(&mut self) {
-        self.all.0.lock(|all| all.remove(&self.id));
+        self.all.heard.lock(|all| all.remove(&self.id));
     }
 }
 
@@ -51,7 +56,7 @@ impl StatusReporter {
         let is_it = |(name, heard): &(String, Instant)| {
             Some(name) == way_back.replica.as_ref() && now < *heard + SILENCE
         };
-        let is_linked = self.reported.redis_replicas.0.lock(|all| all.values().any(is_it));
+        let is_linked = self.reported.redis_replicas.heard.lock(|all| all.values().any(is_it));
         Some((way_back.address, is_linked))
     }
 }

@@ -76,7 +76,7 @@ impl ClientConnection<'_> {
         if account.is_evicted() || !has_stack_for_helper() {
             return Err(Disconnected);
         }
-        let is_after_write = self.identity.is_some() && self.resend.is_forbidden();
+        let is_after_write = self.resend.is_forbidden();
         self.connection
             .data
             .note_blocked(Some(Arc::new(local::call(self.session.database, words))), is_after_write);

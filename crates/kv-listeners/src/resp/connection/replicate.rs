@@ -30,7 +30,7 @@ impl ClientConnection<'_> {
                 return Ok(());
             }
         };
-        // A node that stops does not wait for a replica.
+        // The connection counts as idle, because `PSYNC` has no last reply to wait for.
         self.connection.end();
         self.connection.data.shown.lock(|shown| shown.is_replica = true);
         let peer = self.connection.peer;

@@ -147,7 +147,7 @@ impl ClientConnection<'_> {
         if account.is_evicted() {
             return Err(Disconnected);
         }
-        let is_after_write = self.identity.is_some() && self.resend.is_forbidden();
+        let is_after_write = self.resend.is_forbidden();
         self.connection.data.note_blocked(Some(Arc::clone(&call)), is_after_write);
         self.follow_users()?;
         let socket = Arc::new(self.stream.share());

@@ -271,7 +271,7 @@ impl Question {
                     connection.kill();
                     true
                 }
-                Action::Unblock(end) => server.blocked.unblock(Some(connection.id), end),
+                Action::Unblock(end) => server.blocked.unblock(connection.id, end),
             };
             response.count += u64::from(counts);
         }

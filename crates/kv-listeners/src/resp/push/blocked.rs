@@ -138,9 +138,9 @@ impl Blocked {
         self.all().iter().for_each(|mailbox| mailbox.news.notify_one());
     }
 
-    /// Ends the wait of a connection, or of all. Returns whether one has waited.
-    pub(in crate::resp) fn unblock(&self, connection: Option<u64>, end: End) -> bool {
-        self.unblock_each(|own| connection.is_none_or(|id| id == own), end)
+    /// Ends the wait of a connection. Returns whether it has waited.
+    pub(in crate::resp) fn unblock(&self, connection: u64, end: End) -> bool {
+        self.unblock_each(|id| id == connection, end)
     }
 
     /// Ends the waits of the connections whose ID `is_meant`. Returns whether there was one.

@@ -1,7 +1,9 @@
 //! `CLIENT` commands about the connections of other nodes, as behind a load balancer.
 
+use std::io::{Read as _, Write as _};
 use std::time::Duration;
 
+use fiber_runtime::net::TcpStream;
 use fiber_runtime::time;
 
 use super::scenario;
@@ -78,6 +80,30 @@ fn a_redis_replica_has_a_type_of_its_own() {
         assert!(operator.call(&format!("CLIENT LIST ID {id}")).text().contains(" flags=S "));
         assert_eq!(operator.call("CLIENT KILL TYPE normal"), Value::Integer(0));
         assert_eq!(operator.call("CLIENT KILL TYPE slave"), Value::Integer(1));
+    });
+}
+
+#[test]
+fn a_node_that_stops_gives_a_slow_replica_its_last_write() {
+    scenario(Layout { nodes: 1, ..Layout::default() }, |cluster| {
+        let node = cluster.leader(0);
+        let mut replica = TcpStream::connect(node.resp_address()).unwrap();
+        replica.write_all(b"REPLCONF capa eof\r\nPSYNC ? -1\r\n").unwrap();
+        time::sleep(SECOND);
+        replica.write_all(b"*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$1\r\n0\r\n").unwrap();
+        let mut writer = node.connect();
+        for key in 0..8 {
+            assert_eq!(writer.call(&format!("SETRANGE {key} 500000 x")).number(), 500_001);
+        }
+        assert_eq!(writer.call("SET last-write 1").text(), "OK");
+        let reader = fiber_runtime::spawn(move || {
+            time::sleep(SECOND);
+            let mut stream = Vec::new();
+            replica.read_to_end(&mut stream).map(|_| stream)
+        });
+        node.stop();
+        let stream = reader.join().unwrap().unwrap();
+        assert!(String::from_utf8_lossy(&stream).contains("last-write"), "{} bytes", stream.len());
     });
 }
 

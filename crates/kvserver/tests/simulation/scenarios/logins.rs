@@ -315,6 +315,22 @@ fn a_node_that_is_cut_off_calls_no_password_wrong() {
 }
 
 #[test]
+fn a_user_loses_its_rights_at_a_node_that_serves_through_another_one() {
+    scenario(Layout::default(), |cluster| {
+        let mut admin = lock(cluster);
+        let [leader, node] = [cluster.leader(0), cluster.followers(0).remove(0)];
+        let mut app = node.connect();
+        assert_eq!(app.call("AUTH app pw").text(), "OK");
+        network::cut(&leader.host, &node.host);
+        network::cut(&node.host, &leader.host);
+        time::sleep(10 * SECOND);
+        assert_eq!(app.call("GET k").text(), "200");
+        assert_eq!(admin.call("ACL SETUSER app -@all").text(), "OK");
+        assert_eq!(app.call("GET k").error_code(), Some("NOPERM"));
+    });
+}
+
+#[test]
 fn a_new_shard_ends_the_logins_that_its_cluster_would_refuse() {
     for is_locked in [true, false] {
         scenario(closable(), |cluster| {

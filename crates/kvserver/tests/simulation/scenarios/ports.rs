@@ -258,15 +258,17 @@ fn a_pipeline_that_writes_and_blocks_is_answered_before_the_master_switches() {
 
 #[test]
 fn a_pipeline_that_writes_and_blocks_is_answered_before_its_node_stops() {
-    scenario(strict(1), |cluster| {
-        network::set_splits(false);
-        let node = &cluster.followers(0)[0];
-        let mut writer = node.connect();
-        writer.send("INCR a\nBLPOP jobs 0");
-        assert_eq!(writer.reply().number(), 1);
-        node.stop();
-        assert_error(writer.reply(), "NOTEXECUTED");
-    });
+    for layout in [strict(1), Layout::default()] {
+        scenario(layout, |cluster| {
+            network::set_splits(false);
+            let node = &cluster.followers(0)[0];
+            let mut writer = node.connect();
+            writer.send("INCR a\nBLPOP jobs 0");
+            assert_eq!(writer.reply().number(), 1);
+            node.stop();
+            assert_error(writer.reply(), "NOTEXECUTED");
+        });
+    }
 }
 
 #[test]
