@@ -23,7 +23,6 @@ use kv_store::replication::append_only::AofError;
 use crate::files;
 use crate::load::LoadError;
 use crate::progress::Progress;
-use crate::servers::ONE_SHARD;
 
 /// Bytes that are read or written at a time.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -140,7 +139,6 @@ pub fn replay(files: Files, rules: Rules, out: &File) -> Result<Vec<String>, Loa
         }
         warnings.push(format!("left out: {others}"));
     }
-    warnings.extend(replay.has_slots().then(|| ONE_SHARD.to_owned()));
     let written = replay.write(BufWriter::with_capacity(BUFFER_BYTES, out));
     written.map_err(|error| format!("cannot write the keys to a temporary file: {error}"))?;
     kv_alloc::release();

@@ -101,7 +101,7 @@ pub(crate) fn check_part(preflight: &mut Preflight, part: Part) -> Result<(), St
             preflight.key(database, &key, size, deadline.map_or(Expiry::Never, Expiry::At));
         }
         Part::Library(code) => preflight.library(code.into()),
-        Part::Slot => preflight.warn(ONE_SHARD.to_owned()),
+        Part::Slot => preflight.lack(ONE_SHARD.to_owned()),
         Part::AofBase => {
             return Err(format!(
                 "it is the base of an append-only file, and lacks all changes since the last rewrite. {ALL_FILES}"

@@ -86,7 +86,7 @@ impl OfflineBackup {
             if let Some(routes) = machine.store().routes() {
                 say!("kvctl: this is shard {}: the file gets only the keys of its slots", routes.own.shard);
             }
-            let mut dump = Dump::new(machine.store().view().pin());
+            let mut dump = Dump::new(machine.store().view().pin()).naming_lacked_slots();
             let written = dump.try_for_each(|part| file.write_all(&part));
             written.map_err(|error| format!("cannot write {name}: {error}"))?;
             Ok((members, dump.keys()))

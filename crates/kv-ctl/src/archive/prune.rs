@@ -26,6 +26,9 @@ use crate::{CtlError, OK};
 /// A timeline whose newest object is younger than this has a writer.
 const WRITER_TIME_MS: u64 = 10_000;
 
+/// The archive of a running shard ends at most this long ago, also if the shard is idle.
+const MAX_SILENCE_MS: u64 = 60_000;
+
 #[derive(Args)]
 pub(crate) struct Prune {
     /// The archive: s3://BUCKET/PREFIX or a directory [default: `archive` of the configuration file]
@@ -122,7 +125,6 @@ fn resolve(reader: &Reader, id: &str) -> Result<(), String> {
 }
 
 fn by_retention(reader: &Reader, retention: Duration, now_ms: u64) -> Result<Vec<Obsolete>, String> {
-    let oldest_ms = now_ms.saturating_sub(retention.as_millis() as u64);
     let mut parts = Vec::new();
     for shard in reader.shards.values() {
         if let Some(pair) = shard.rivals.first() {
@@ -130,6 +132,9 @@ fn by_retention(reader: &Reader, retention: Duration, now_ms: u64) -> Result<Vec
         }
         let Some(newest) = newest(shard, None) else { continue };
         let own = newest.timeline();
+        // The date of this machine may be wrong, and a shard that is down needs its last moments.
+        let end_ms = now_ms.min(newest.until_ms + MAX_SILENCE_MS);
+        let oldest_ms = end_ms.saturating_sub(retention.as_millis() as u64);
         parts.extend(retention::obsolete(shard, own, oldest_ms, now_ms));
         let is_left = |it: &&Range| it.until_ms < oldest_ms && shard.has_branch_between([own, it.timeline()]);
         for range in shard.ranges.iter().filter(is_left) {

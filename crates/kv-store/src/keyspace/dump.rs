@@ -46,6 +46,13 @@ pub fn lacked_slots(text: &[u8]) -> Option<Slots> {
     str::from_utf8(text).ok()?.strip_prefix(LACKS)?.parse().ok()
 }
 
+/// Returns the first command of a backup that lacks `slots`.
+fn lack_command(slots: &Slots) -> Vec<u8> {
+    let mut command = Vec::new();
+    put(&mut command, &[b"ECHO", format!("{LACKS}{slots}").as_bytes()]);
+    command
+}
+
 /// A backup in parts. Its last command is a part of its own.
 pub type Parts = Box<dyn Iterator<Item = io::Result<Bytes>> + Send>;
 
@@ -55,6 +62,8 @@ pub struct Dump {
     pin: Pin,
     /// In a shard, the keys of other slots are left out.
     slots: Option<Slots>,
+    /// The slots that are missing, until the first part has named them.
+    lacked: Option<Slots>,
     /// Whether it has the users, the functions and the scripts.
     has_shared: bool,
     database: u8,
@@ -144,6 +153,7 @@ impl Dump {
     pub fn new(pin: Pin) -> Dump {
         Dump {
             slots: pin.routes().map(|routes| routes.own.slots.clone()),
+            lacked: None,
             has_shared: true,
             pin,
             database: 0,
@@ -165,6 +175,13 @@ impl Dump {
     /// Makes the dump include this shard's copy of the users and functions, in place of shard 0's.
     pub fn with_shared(self) -> Dump {
         Dump { has_shared: true, ..self }
+    }
+
+    /// Makes the dump of a shard name the slots of the other shards, so that a restore does not
+    /// take it for the whole store.
+    pub fn naming_lacked_slots(self) -> Dump {
+        let lacked = self.slots.as_ref().map(|own| Slots::all().without(own));
+        Dump { lacked: lacked.filter(|slots| !slots.is_empty()), ..self }
     }
 
     pub fn into_parts(self) -> Parts {
@@ -206,7 +223,7 @@ impl Iterator for Dump {
     type Item = Vec<u8>;
 
     fn next(&mut self) -> Option<Vec<u8>> {
-        let mut commands = Vec::new();
+        let mut commands = self.lacked.take().as_ref().map(lack_command).unwrap_or_default();
         while self.database < DATABASES && commands.len() < PART_BYTES {
             let Some((key, _, item)) = self.gathered.front() else {
                 self.gather();
@@ -260,8 +277,7 @@ impl Iterator for Joined {
 
     fn next(&mut self) -> Option<io::Result<Bytes>> {
         if let Some(slots) = self.lacked.take() {
-            let mut first = Vec::new();
-            put(&mut first, &[b"ECHO", format!("{LACKS}{slots}").as_bytes()]);
+            let first = lack_command(&slots);
             self.all.add(&first);
             return Some(Ok(first.into()));
         }

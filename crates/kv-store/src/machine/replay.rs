@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kv_protocol::command::Outcome;
 use kv_protocol::source::{Link, Phase, Source};
 use kv_values::clock::Clock;
-use kv_values::rdb::{RdbError, Reader, Target};
+use kv_values::rdb::{RdbError, Reader};
 use raft_core::core::EntryId;
 
 use super::KvMachine;
@@ -20,7 +20,7 @@ use crate::keyspace::{Bounds, Pending, SubscriberCounts, WriteBatch};
 use crate::redis::renames::Renames;
 use crate::redis::replay::Applier;
 use crate::replication::append_only::{AofError, CommandReader};
-use crate::replication::write_snapshot;
+use crate::replication::write_replayed;
 
 /// The time of the machine, in milliseconds since 1970.
 const FROZEN_MS: u64 = 1;
@@ -131,17 +131,12 @@ impl Replay {
         sums
     }
 
-    /// Whether the files are those of one master of a Redis Cluster.
-    pub fn has_slots(&self) -> bool {
-        self.applier.has_slots
-    }
-
     /// Writes the functions and the keys, also those that have expired.
     ///
     /// # Errors
     /// Those of `out`.
     pub fn write(self, mut out: impl Write) -> io::Result<()> {
-        write_snapshot(&self.machine.store.view().pin(), &mut out, Target::REDIS_8, true)?;
+        write_replayed(&self.machine.store.view().pin(), &mut out, self.applier.has_slots)?;
         out.flush()
     }
 

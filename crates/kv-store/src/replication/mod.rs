@@ -18,6 +18,7 @@ mod values;
 
 pub use commands::Commands;
 pub use round::write_round;
+pub(crate) use snapshot::write_replayed;
 pub use snapshot::{Remainder, write_for_replica, write_snapshot};
 
 /// The commands that a replica must know under these names. It discards a round that has another.

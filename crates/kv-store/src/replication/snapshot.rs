@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use bytes::Bytes;
 use kv_protocol::command::program::DATABASES;
-use kv_protocol::slots::slot;
+use kv_protocol::slots::{Slots, slot};
 use kv_values::rdb::{self, Report, Target, Writer};
 
 use super::commands::Commands;
@@ -14,6 +14,9 @@ use crate::keyspace::{Item, Pin, is_hidden};
 
 /// Bytes of keys and values that are gathered at a time.
 const PART_BYTES: usize = 256 << 10;
+
+/// Keys that a pass without output looks at before it lets other fibers run.
+const KEYS_PER_TURN: usize = 1024;
 
 /// What a replica gets as commands after its file, because no file brings it to all servers.
 #[derive(Default)]
@@ -33,12 +36,43 @@ impl Remainder {
     }
 }
 
-/// Writes the functions, and with `has_keys` the keys. In a shard they are those of its slots.
+/// Writes the functions, and with `has_keys` the keys. A shard writes the keys of its slots, and
+/// marks the file. If `target` would lose functions or TTLs of fields, the file is for the oldest
+/// later release that has them.
 ///
 /// # Errors
 /// Those of `out`.
 pub fn write_snapshot(pin: &Pin, out: impl Write, target: Target, has_keys: bool) -> io::Result<Report> {
-    write(pin, Writer::new(out, target)?, |_, _, _| has_keys)
+    let later = target.with_all_features();
+    let needs_later = later != target && would_lose(pin, target, has_keys)?;
+    let mut writer = Writer::new(out, if needs_later { later } else { target })?;
+    if has_keys && pin.routes().is_some_and(|routes| routes.own.slots != Slots::all()) {
+        writer.mark_as_shard()?;
+    }
+    write(pin, writer, |_, _, _| has_keys)
+}
+
+/// Writes the state that append-only files have made. With `is_shard`, they are those of one master
+/// of a Redis Cluster.
+pub(crate) fn write_replayed(pin: &Pin, out: impl Write, is_shard: bool) -> io::Result<()> {
+    let mut writer = Writer::new(out, Target::REDIS_8)?;
+    if is_shard {
+        writer.mark_as_shard()?;
+    }
+    write(pin, writer, |_, _, _| true).map(drop)
+}
+
+/// Returns whether the state has something that a file for `target` cannot hold.
+fn would_lose(pin: &Pin, target: Target, has_keys: bool) -> io::Result<bool> {
+    let mut keys = 0_usize;
+    let report = write(pin, Writer::new(io::sink(), target)?, |_, _, item| {
+        keys += 1;
+        if keys.is_multiple_of(KEYS_PER_TURN) {
+            fiber_runtime::yield_now();
+        }
+        has_keys && item.value.next_expiry() != 0
+    })?;
+    Ok(!report.losses().is_empty())
 }
 
 /// Writes a file that Redis 7.0, all later ones and Valkey load.

@@ -72,9 +72,10 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// For a node that loads its file before it serves clients. It evicts keys, as Redis does.
+    /// For a node that loads its file before it serves clients. As Redis does, it evicts keys,
+    /// and takes the file of one master of a Redis Cluster.
     pub fn at_start() -> Policy {
-        let flags = LoadFlags { evict: true, ..LoadFlags::default() };
+        let flags = LoadFlags { evict: true, partial: true, ..LoadFlags::default() };
         Policy { replaces: true, flags, ..Policy::default() }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -77,7 +78,8 @@ impl Tally {
     /// # Errors
     /// The file for the names exists, or cannot be created.
     pub(super) fn new(loaded: Loaded, list: Option<&Path>) -> Result<Tally, String> {
-        let create = |path: &Path| match File::create_new(path) {
+        // Names of keys may be secrets, so only the owner can read the file.
+        let create = |path: &Path| match File::options().write(true).create_new(true).mode(0o600).open(path) {
             Ok(file) => Ok((path.to_owned(), BufWriter::new(file))),
             Err(error) => Err(format!("nothing is written: {}", unwritable(path, &error))),
         };

@@ -20,6 +20,13 @@ impl Target {
     /// A release whose files have all types, the TTLs of fields and the functions.
     pub const REDIS_8: Target = Target { is_valkey: false, version: (8, 8) };
 
+    /// Returns the oldest release of the same server, from this one on, that has functions and TTLs
+    /// of hash fields.
+    pub fn with_all_features(self) -> Target {
+        let oldest = if self.is_valkey { (9, 0) } else { (7, 4) };
+        Target { version: self.version.max(oldest), ..self }
+    }
+
     /// Whether it is at least one of these releases of Redis and of Valkey.
     fn is_since(self, redis: (u8, u8), valkey: (u8, u8)) -> bool {
         self.version >= if self.is_valkey { valkey } else { redis }

@@ -116,6 +116,15 @@ impl<W: Write> Writer<W> {
         self.put(&record)
     }
 
+    /// Marks the file as that of one shard, with the remark that Valkey writes for a slot. Its
+    /// numbers are only hints for the sizes of tables, and Redis skips the remark.
+    pub fn mark_as_shard(&mut self) -> io::Result<()> {
+        let mut record = vec![mark::REMARK];
+        put_string(&mut record, b"slot-info");
+        put_string(&mut record, b"0,0,0");
+        self.put(&record)
+    }
+
     /// Adds a library of functions.
     pub fn library(&mut self, code: &[u8]) -> io::Result<()> {
         self.report.libraries += 1;

@@ -1,6 +1,7 @@
 //! The way back to an earlier state: from a stopped node's log, from an archive in a directory, and
 //! for some keys only. And the settings that a restore brings back.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::time::UNIX_EPOCH;
 
 use serde_json::Value;
@@ -181,7 +182,7 @@ fn a_hash_that_comes_back_without_its_expired_fields_is_named() {
 }
 
 #[test]
-fn config_set_takes_precedence_over_the_file_until_it_sets_the_value_of_the_file() {
+fn config_set_lasts_through_restarts_until_its_key_is_edited_in_the_file() {
     let mut store =
         Store::start("maxmemory_policy=allkeys-lru\nnotify_keyspace_events=Ex\nslowlog_max_len=7\n");
     let restart_with = |store: &mut Store, from: &str, to: &str| {
@@ -198,7 +199,10 @@ fn config_set_takes_precedence_over_the_file_until_it_sets_the_value_of_the_file
     assert!(!replies.contains("OOM") && store.ask("DBSIZE") != "50", "keys are evicted: {replies}");
 
     store.ask("CONFIG SET maxmemory-policy noeviction");
-    assert_eq!(restart_with(&mut store, "allkeys-lru", "allkeys-lfu"), "0 maxmemory-policy noeviction");
+    assert_eq!(restart_with(&mut store, "max_len=7", "max_len=8"), "0 maxmemory-policy noeviction");
+    restart_with(&mut store, "allkeys-lru", "allkeys-lfu");
+    wait_until("the edit applies", || store.ask("CONFIG GET maxmemory-policy").ends_with("allkeys-lfu"));
+    assert_eq!(store.ask("CONFIG GET maxmemory"), "maxmemory 102400");
     store.ask("CONFIG SET maxmemory-policy allkeys-lfu");
     assert_eq!(restart_with(&mut store, "allkeys-lfu", "volatile-ttl"), "0 maxmemory-policy volatile-ttl");
     for (setting, error) in
@@ -601,4 +605,72 @@ fn an_archive_of_format_1_is_restored() {
     store.ask("FLUSHALL");
     store.restore(&format!("{archive} --at latest"));
     assert_eq!(store.ask("DBSIZE;GET name"), "1 after");
+}
+
+#[test]
+fn prune_keeps_the_last_moments_of_an_archive_that_ended_long_ago() {
+    let store = Store::start("");
+    let archive = store.path("archive");
+    let original = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/programs/archive-1");
+    assert!(Command::new("cp").args(["-r", original, &archive]).status().unwrap().success());
+    let base = objects(Path::new(&archive), "/base/").remove(0);
+    std::fs::copy(&base, base.with_file_name("00000000000000000016-1798525883000")).unwrap();
+    let before = contents(Path::new(&archive));
+    assert_eq!(reported(&store.fixture, &format!("archive prune {archive} --retention 1h"))["objects"], 0);
+    assert_eq!(contents(Path::new(&archive)), before);
+}
+
+#[test]
+fn the_files_of_one_shard_are_not_taken_for_the_whole_store() {
+    let folder = tempfile::tempdir().unwrap();
+    let [rdb, backup, names] =
+        ["dump.rdb", "backup", "names"].map(|name| folder.path().join(name).to_str().unwrap().to_owned());
+    let mut first = Store::start(&format!("rdb_file={rdb}\nrdb_save=3600 1\n"));
+    let second = Store::start("cluster=second\n");
+    // The slot of `a` is 15495.
+    for command in ["shard enable", &format!("shard add {}:11000", second.host), "shard move 15495 --to 1"] {
+        printed(&first.fixture, command);
+    }
+    assert_eq!(first.ask("MSET a 1 b 2"), "OK");
+    let mut node = first.node.take().unwrap();
+    node.signal("TERM");
+    assert!(node.0.wait().unwrap().success());
+    let mut command = Command::new(server_path());
+    assert!(
+        command
+            .args(["backup", &backup, "--data"])
+            .arg(first.fixture.data())
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+
+    let new = Store::start("");
+    for (load, reason) in
+        [(format!("restore {backup}"), "lacks slots 15495"), (format!("import {rdb}"), "a part of the keys")]
+    {
+        assert_fails(&new.kvctl(&load), 1, reason);
+        assert_eq!(new.ask("DBSIZE"), "0");
+        printed(&new.fixture, &format!("{load} --partial"));
+        assert_eq!(new.ask("MGET a b;FLUSHALL"), "nil 2 OK");
+    }
+    printed(&new.fixture, &format!("restore {backup} --partial --left-out {names}"));
+    assert_eq!(std::fs::metadata(&names).unwrap().permissions().mode() & 0o777, 0o600);
+}
+
+#[test]
+fn a_save_for_an_older_server_keeps_functions_and_the_ttls_of_fields() {
+    for format in ["redis-6.2", "redis-7.0", "valkey-8.0"] {
+        let folder = tempfile::tempdir().unwrap();
+        let rdb = folder.path().join("dump.rdb").display().to_string();
+        let store = Store::start(&format!("rdb_file={rdb}\nrdb_format={format}\n"));
+        assert_eq!(store.ask("HSET hash field 1;SAVE"), "1 OK");
+        assert!(std::fs::read(&rdb).unwrap().starts_with(b"REDIS0009"), "{format} can load the file");
+        store.ask("FUNCTION LOAD \"#!lua name=l\\nredis.register_function('f', function() return 7 end)\"");
+        assert_eq!(store.ask("HEXPIREAT hash 32503680000 FIELDS 1 field;SAVE"), "1 OK");
+        assert_eq!(store.ask("FLUSHALL;FUNCTION FLUSH"), "OK OK");
+        printed(&store.fixture, &format!("import {rdb}"));
+        assert_eq!(store.ask("HEXPIRETIME hash FIELDS 1 field;FCALL f 0"), "32503680000 7", "{format}");
+    }
 }
