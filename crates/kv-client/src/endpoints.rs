@@ -339,5 +339,5 @@ impl Endpoints {
 }
 
 fn options(deadline: Instant, read_mode: ReadMode) -> Options {
-    Options { no_forward: false, read_mode, reply_bytes: FRAME_BYTES, frame_bytes: FRAME_BYTES, deadline }
+    Options { no_forward: false, read_mode, reply_bytes: FRAME_BYTES, deadline }
 }

@@ -14,7 +14,6 @@ use kv_node::changes::ChangeFeed;
 use kv_node::forward::reads::LocalReads;
 use kv_node::group::cross_slot::CrossSlotCounters;
 use kv_node::group::{Answer, Answers, Forwarding, MemoryLimit, RequestOptions, RollCalls, Sockets};
-use kv_node::peers::broadcast::Heard;
 use kv_node::shards::Port;
 use kv_node::status::RedisReplicas;
 use kv_process::net::stream::Stream;
@@ -28,6 +27,17 @@ use kv_store::keyspace::{Pin, Store};
 use kv_values::budget::Budget;
 use raft_core::core::NodeId;
 use raft_core::replica::Loading;
+
+/// Why another node has not answered a question about its clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Silence {
+    /// The node has failed to do what the question asks, or its release does not know the question.
+    Refused,
+    /// Its leader reports it as down, so it is not asked.
+    Down,
+    /// It has not answered in time.
+    Unreachable,
+}
 
 /// A node as its listeners see it. It dereferences to the calls of [`Serve`].
 pub struct NodeApi {
@@ -247,7 +257,7 @@ pub trait Cluster {
         address: &str,
         words: Vec<Bytes>,
         deadline: Instant,
-    ) -> Heard<ClientsResponse>;
+    ) -> Result<ClientsResponse, Silence>;
 
     /// Makes another member the leader.
     ///

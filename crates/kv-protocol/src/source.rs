@@ -268,13 +268,6 @@ impl fmt::Display for Source {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::since::{SOURCES_SINCE, WAY_BACK_SINCE};
-
-    #[test]
-    fn only_the_way_back_needs_members_that_are_newer_than_following() {
-        assert_eq!(Step::WayBack(WayBackStep::Forget).program([]).since(), WAY_BACK_SINCE);
-        assert_eq!(Step::End { copy: 1 }.program([]).since(), SOURCES_SINCE);
-    }
 
     #[test]
     fn steps_and_records_of_the_first_release_with_sources_are_read() {

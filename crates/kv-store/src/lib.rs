@@ -16,7 +16,7 @@
 pub mod acl;
 pub mod hash;
 pub mod keyspace;
-pub mod legacy;
+mod legacy;
 pub mod machine;
 pub mod pace;
 pub mod per_thread;

@@ -21,7 +21,7 @@ use fiber_runtime::{offload, time};
 use kv_config::Config;
 use kv_node::group::Group;
 use kv_node::members::Roster;
-use kv_node::peers::broadcast::{Heard, broadcast};
+use kv_node::peers::broadcast::broadcast;
 use kv_node::peers::connections::Peers;
 use kv_node::status::StatusReporter;
 use kv_node::storage::directory;
@@ -183,11 +183,9 @@ impl ConsistencyCheck {
         let deadline = time::now() + self.group.leader_timeout();
         let ask = move |channel| KvStateClient::new(channel).hashes(&request, deadline);
         let mut reported = BTreeMap::new();
-        for (id, heard) in broadcast(self.peers.transport(), self.group.id(), &members, deadline, ask) {
+        for (id, answer) in broadcast(self.peers.transport(), self.group.id(), &members, deadline, ask) {
             // Another node may listen at the address of a member.
-            if let Heard::Answer(answer) = heard
-                && (answer.id, answer.cluster) == (id.0, replica.cluster())
-            {
+            if (answer.id, answer.cluster) == (id.0, replica.cluster()) {
                 reported.extend(answer.hashes.iter().map(|reported| ((id, reported.index), reported.hash)));
             }
         }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use fiber_rpc::Channel;
 use fiber_runtime::time;
 use kv_listeners::resp::{CommandTotals, Statistics};
-use kv_node::peers::broadcast::{Heard, broadcast};
+use kv_node::peers::broadcast::broadcast;
 use kv_process::metrics::process;
 use raft_core::core::Role;
 use raft_core::replica::Replica;
@@ -73,12 +73,8 @@ impl Dashboard {
         let known = self.journal.with_history(|history| history.known.clone());
         let deadline = self.group.call_deadline(TIMEOUT);
         let ask = move |channel: Channel| Ok(fetch(channel, &known, deadline));
-        let updates = broadcast(self.peers.transport(), self.group.id(), &members, deadline, ask).filter_map(
-            |(id, heard)| {
-                let Heard::Answer(update) = heard else { return None };
-                Some((id.0, update?))
-            },
-        );
+        let updates = broadcast(self.peers.transport(), self.group.id(), &members, deadline, ask)
+            .filter_map(|(id, update)| Some((id.0, update?)));
         let updates = updates.collect();
         self.journal.with_history(|history| history.apply_round(updates, ended_ms))
     }

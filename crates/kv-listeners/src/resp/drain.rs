@@ -11,7 +11,6 @@ use std::net::Shutdown;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kv_node::peers::broadcast::Heard;
 use kv_process::net::stream::Stream;
 use kv_process::runtime::at_once;
 
@@ -85,7 +84,7 @@ fn has_staying_majority(server: &ServerState) -> bool {
     let others = status.members.iter().filter(|member| is_up_voter(member.id));
     let deadline = time::now() + PERIOD + server.node.round_trip() * 2;
     let answers = at_once(others, |it| server.node.ask_about_clients(&it.rpc, vec![DRAINS.into()], deadline));
-    let staying = answers.iter().filter(|heard| !matches!(heard, Heard::Answer(drains) if drains.count > 0));
+    let staying = answers.iter().filter(|answer| !matches!(answer, Ok(drains) if drains.count > 0));
     let staying = staying.count();
     let witnesses = health.witnesses.iter().filter(|id| is_up_voter(**id)).count();
     staying > 0 && 2 * (staying + witnesses) > health.members.iter().filter(|member| member.votes).count()

@@ -13,7 +13,6 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::time;
-use kv_node::peers::broadcast::Heard;
 use kv_process::runtime::at_once;
 use kv_protocol::slots::{ReplicaSet, ShardId};
 use kv_protocol::wire::proto::ClientsResponse;
@@ -21,6 +20,7 @@ use kv_protocol::wire::shards::Description;
 
 use super::config::Timeouts;
 use crate::api::NodeApi;
+pub(super) use crate::api::Silence;
 
 /// A node with a Redis listener.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,17 +30,6 @@ pub(super) struct OtherNode {
     pub(super) id: u64,
     /// Its peer port.
     address: String,
-}
-
-/// Why a node has not answered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Silence {
-    /// It refuses the question, as a release does that lacks it.
-    Older,
-    /// Its leader reports it as down, so it is not asked.
-    Down,
-    /// It has not answered in time.
-    Unreachable,
 }
 
 pub(super) struct OtherNodes {
@@ -62,27 +51,17 @@ impl OtherNodes {
     ) -> Vec<(OtherNode, Result<ClientsResponse, Silence>)> {
         let nodes = self.list().into_iter().filter(|(node, _)| is_meant(node.id));
         at_once(nodes, |(node, is_up)| {
-            let answer =
-                if is_up { self.ask_until(&node, words.to_vec(), deadline) } else { Err(Silence::Down) };
+            let answer = if is_up {
+                self.node.ask_about_clients(&node.address, words.to_vec(), deadline)
+            } else {
+                Err(Silence::Down)
+            };
             (node, answer)
         })
     }
 
     pub(super) fn ask(&self, node: &OtherNode, words: Vec<Bytes>) -> Result<ClientsResponse, Silence> {
-        self.ask_until(node, words, time::now() + self.timeouts.request())
-    }
-
-    fn ask_until(
-        &self,
-        node: &OtherNode,
-        words: Vec<Bytes>,
-        deadline: Instant,
-    ) -> Result<ClientsResponse, Silence> {
-        match self.node.ask_about_clients(&node.address, words, deadline) {
-            Heard::Answer(response) => Ok(response),
-            Heard::Older => Err(Silence::Older),
-            Heard::Nothing => Err(Silence::Unreachable),
-        }
+        self.node.ask_about_clients(&node.address, words, time::now() + self.timeouts.request())
     }
 
     /// Returns the nodes, each with whether it is up.
@@ -114,7 +93,7 @@ impl OtherNode {
     /// The error for a client whose command has needed an answer of this node.
     pub(super) fn error(&self, silence: Silence) -> String {
         match silence {
-            Silence::Older => format!("ERR {self} runs a release that does not share its clients"),
+            Silence::Refused => format!("ERR {self} refuses the command"),
             Silence::Down => format!("ERR {self} is down"),
             Silence::Unreachable => format!("ERR {self} does not answer"),
         }

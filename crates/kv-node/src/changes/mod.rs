@@ -19,11 +19,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fiber_rpc::{CallError, Code};
 use fiber_runtime::sync::{Spin, channel};
 use fiber_runtime::time;
 use kv_process::runtime::at_once;
-use kv_protocol::command::since::CHANGES_SINCE;
 use kv_protocol::command::{Error, Refusal, random};
 use kv_protocol::slots::{self, FIRST_SHARD, Map, SHARD_BIT, ShardId, Slots};
 use kv_store::keyspace::{KeyChange, Listing};
@@ -80,15 +78,6 @@ pub struct ChangeFeed {
 }
 
 impl ChangeFeed {
-    /// Refuses readers beside an older node, whose log would not say which keys were evicted.
-    ///
-    /// # Errors
-    /// The refusal, which names the node.
-    pub fn check_version(&self) -> Result<(), Error> {
-        let versions = &self.source.group.versions;
-        if versions.all_understand(CHANGES_SINCE) { Ok(()) } else { Err(versions.refusal(CHANGES_SINCE)) }
-    }
-
     /// Returns the cursor after all writes that were acknowledged before the call.
     ///
     /// # Errors
@@ -173,15 +162,11 @@ impl ChangeFeed {
             let others = std::iter::once_with(|| self.addresses(shard, is_own)).flatten();
             let mut is_gone = false;
             let mut may_pass = false;
-            for answer in here.into_iter().map(Ok).chain(others.map(|address| self.call(&address, question)))
-            {
-                match answer? {
+            for answer in here.into_iter().chain(others.map(|address| self.call(&address, question))) {
+                match answer {
                     Some((Answer::Gone, _)) => is_gone = true,
                     Some((Answer::Repaired, _)) => return Err(FeedError::Gone("a shard was repaired")),
                     Some((Answer::OtherCluster, _)) => return Err(FeedError::OtherCluster),
-                    Some((Answer::Older(message), _)) => {
-                        return Err(FeedError::Refused(Error::Rejected { message }));
-                    }
                     Some(answer) => return Ok(answer),
                     None => may_pass = true,
                 }
@@ -224,21 +209,12 @@ impl ChangeFeed {
     }
 
     /// `None` if the node cannot answer now.
-    fn call(&self, address: &str, question: &Question) -> Result<Option<(Answer, Listing)>, FeedError> {
-        let Some(channel) = self.peers.pooled_channel(address) else { return Ok(None) };
+    fn call(&self, address: &str, question: &Question) -> Option<(Answer, Listing)> {
+        let channel = self.peers.pooled_channel(address)?;
         let group = &self.source.group;
         let waits = matches!(question, Question::Changes(Query { waits: true, .. }));
         let deadline = group.call_deadline(group.leader_timeout() + source::MAX_WAIT * u32::from(waits));
-        match channel.call(source::SERVICE, source::READ, slots::encode(question), deadline) {
-            Ok(bytes) => Ok(source::decode(&bytes)),
-            Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
-                let message = format!(
-                    "this command needs a newer release on all nodes, and {address} runs an older one"
-                );
-                Err(FeedError::Refused(Error::Rejected { message }))
-            }
-            Err(_) => Ok(None),
-        }
+        source::decode(&channel.call(source::SERVICE, source::READ, slots::encode(question), deadline).ok()?)
     }
 }
 

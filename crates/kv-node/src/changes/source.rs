@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_rpc::{CallContext, Code, Service, Status};
 use fiber_runtime::time;
-use kv_protocol::command::since::CHANGES_SINCE;
 use kv_protocol::slots::{self, FIRST_SHARD, ShardId, SlotEpoch};
 use kv_store::keyspace::{Compacted, Listing, Selection, WatchCursor};
 use serde::{Deserialize, Serialize};
@@ -61,8 +60,6 @@ pub(super) enum Answer {
     /// The changes of some slots cannot be found.
     Repaired,
     OtherCluster,
-    /// A member of the shard runs an older release. The text is for the client.
-    Older(String),
 }
 
 /// See the module's documentation.
@@ -80,7 +77,7 @@ impl ChangeSource {
     /// # Errors
     /// Why another node should be asked.
     pub(super) fn answer(&self, question: &Question) -> Result<(Answer, Listing), String> {
-        let Group { store, replica, versions, .. } = &*self.group;
+        let Group { store, replica, .. } = &*self.group;
         let replica = replica.get().filter(|_| !self.group.loads_for_long()).ok_or("the node is loading")?;
         let deadline = time::now() + self.group.leader_timeout();
         replica.read_point(deadline).map_err(|error| error.to_string())?;
@@ -92,9 +89,6 @@ impl ChangeSource {
                 return Err(format!("the node is not of shard {shard}"));
             }
             _ => {}
-        }
-        if !versions.all_understand(CHANGES_SINCE) {
-            return Ok((Answer::Older(versions.refusal(CHANGES_SINCE).to_string()), Listing::default()));
         }
         let cluster = replica.cluster();
         let changes = store.changes();

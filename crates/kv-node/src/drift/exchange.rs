@@ -1,5 +1,4 @@
-//! `KvDrift`: a node asks another one which of their settings differ. No value is sent. Nodes up to
-//! 0.5.0 do not have the service.
+//! `KvDrift`: a node asks another one which of their settings differ. No value is sent.
 //!
 //! A question is the private equality test of Huberman, Franklin and Hogg, in the group
 //! ristretto255. `P` and `Q` are hashes of the two sides' values into that group. The secret

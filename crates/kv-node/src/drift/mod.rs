@@ -198,7 +198,6 @@ impl DriftCheck {
     fn ask(&self, channel: &Channel, own: &[SharedSetting], loopback: Option<&Loopback>) -> Option<Keys> {
         match exchange::compare(channel, own, loopback, self.group.call_deadline(TIMEOUT)) {
             Ok(keys) => Some(keys),
-            Err(CallError::Remote(status)) if status.code() == Code::UnknownService => Some(Keys::new()),
             Err(error) => lacks_common_secret(&error).then(|| vec!["cluster_secret"]),
         }
     }

@@ -155,7 +155,7 @@ impl ReadBarrier {
     }
 
     /// Waits until this node has applied everything that was acknowledged before the call, as its
-    /// leader of 0.1.0 reports.
+    /// leader reports.
     pub fn catch_up_with(&self, leader: NodeId, deadline: Instant) -> Result<(), Error> {
         let unreachable = || Error::NotExecuted { reason: Refusal::LeaderUnreachable, leader: Some(leader) };
         let began = time::now();
@@ -164,7 +164,6 @@ impl ReadBarrier {
             operations: Operations::from(&[Request::Read(Read::Count)]),
             group: &self.group,
             peers: &self.peers,
-            frame_bytes: self.config.settings.max_frame_bytes,
             admit: &|| Ok(1),
             resend: Resend::Allowed.into(),
         };

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use fiber_rpc::{CallError, Caller, Code};
 use kv_protocol::command::backend::MAX_BATCH_REQUESTS;
 use kv_protocol::command::program::MAX_PROGRAMS;
+use kv_protocol::command::since::OLDEST_VERSION;
 use kv_protocol::command::{
     Choice, Command, CommandError, Error, Limits, Origin, Program, Refusal, Request, Write,
 };
@@ -104,7 +105,7 @@ impl Routed for Request {
             Request::Write(Command { write: Write::Choose(choice), .. }) => {
                 Program::Choice(choice.clone()).since()
             }
-            _ => Request::since(self),
+            _ => OLDEST_VERSION,
         }
     }
 
@@ -250,7 +251,6 @@ pub(crate) struct Batch<'a, T> {
     pub(crate) operations: Operations<'a, T>,
     pub(crate) group: &'a Group,
     pub(crate) peers: &'a Peers,
-    pub(crate) frame_bytes: usize,
     /// Returns before each attempt how many operations may start, or the error of the first one.
     pub(crate) admit: &'a dyn Fn() -> Result<usize, Error>,
     pub(crate) resend: Cell<Resend>,
@@ -302,13 +302,7 @@ impl<T: Routed> LeaderRequest for Batch<'_, T> {
         let RequestOptions { deadline, reply_bytes, read_mode, origin, .. } = call.options;
         // A write must wait for its own answer. So must a script, which may take long.
         let deadline = if needs.writes || needs.lua { deadline } else { call.read_deadline() };
-        let options = Options {
-            no_forward: call.must_lead,
-            read_mode,
-            reply_bytes,
-            frame_bytes: self.frame_bytes,
-            deadline,
-        };
+        let options = Options { no_forward: call.must_lead, read_mode, reply_bytes, deadline };
         // The operations without a receipt are sent again. If a script among them must not be, it
         // waits for the callee instead, whose refusal shows that it is alive.
         let may_resend = |answers: &Vec<_>| {

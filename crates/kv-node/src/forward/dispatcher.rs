@@ -165,7 +165,6 @@ impl Dispatcher {
             operations: operations.prefix(part.len()),
             group: &self.group,
             peers: &self.peers,
-            frame_bytes: self.config.settings.max_frame_bytes,
             admit: &admit,
             resend: Cell::new(resend),
         };

@@ -16,7 +16,6 @@ use fiber_rpc::{Channel, Target};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_process::metrics::{Counter, Registry};
-use kv_protocol::command::since::lowest_version;
 use kv_protocol::command::{Error, Origin, Program, Refusal};
 use kv_protocol::slots::ShardId;
 use kv_protocol::wire::proto::ReceiptsRequest;
@@ -31,7 +30,7 @@ use super::leaders::{self, LeaderCache, Remote, identity};
 use super::programs::Writing;
 use super::receipts::ReplyRecovery;
 use super::scripts::ScriptRecords;
-use crate::group::{Answer, Dialect, Forwarding, Group, RequestOptions};
+use crate::group::{Answer, Forwarding, Group, RequestOptions};
 use crate::members::Roster;
 use crate::peers::connections::Peers;
 use crate::peers::ticks::Reading;
@@ -387,7 +386,7 @@ impl Forwarder {
     fn receipt_term(&self, leader: NodeId) -> Option<Term> {
         let replica = self.group.replica.get().filter(|replica| !replica.is_witness())?;
         let (_, term, own) = replica.standing();
-        (own == Some(leader) && Dialect(lowest_version(&replica.members())).has_effects()).then_some(term)
+        (own == Some(leader)).then_some(term)
     }
 }
 

@@ -20,5 +20,4 @@ pub mod leaders;
 pub(crate) mod programs;
 pub mod reads;
 pub mod receipts;
-pub mod scan;
 mod scripts;

@@ -59,7 +59,7 @@ impl ClientInterceptor for AsNode {
 }
 
 /// Does what [`programs::run`] does, but asks for the types of RESP3. Also returns the highest log
-/// index that the answers may reflect, which is 0 from nodes before 0.3.0.
+/// index that the answers may reflect.
 pub(crate) fn forward<C: Caller + Clone>(
     caller: &C,
     programs: &[Program],

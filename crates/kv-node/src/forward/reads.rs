@@ -16,7 +16,6 @@ use fiber_runtime::time;
 use kv_config::Config;
 use kv_process::metrics::{Counter, Registry};
 use kv_protocol::command::Program;
-use kv_protocol::command::since::FOLLOWER_READS_SINCE;
 use kv_protocol::slots::Redirect;
 use kv_store::machine::KvMachine;
 use kv_store::redis::{Needs, Route};
@@ -147,7 +146,7 @@ impl FollowerReads {
     fn readable(&self) -> Option<&Replica<KvMachine>> {
         // `is_stopping` also covers a node whose state hash differs, because such a node has begun
         // to stop.
-        if self.group.is_stopping() || !self.group.versions.all_understand(FOLLOWER_READS_SINCE) {
+        if self.group.is_stopping() {
             return None;
         }
         self.group.replica.get().filter(|replica| !replica.is_witness())

@@ -8,7 +8,6 @@
 //! Apply stores the changes that the executor has made, once their entries are committed.
 //! When the pending entries have allocated their share of the budget, the executor waits for apply.
 
-mod old_members;
 mod replies;
 mod room;
 pub(super) mod task;
@@ -35,13 +34,11 @@ use kv_values::tunable::Tunable;
 use raft_core::core::{EntryId, Packer, Term};
 use raft_core::replica::Appender;
 
-use super::dialect::Dialect;
 use super::eviction::Policy;
 use super::operation::{Answer, Operation};
 use super::presence::BlockedClients;
 use super::scripts::{Context, Texts, Trials};
 use super::{Group, from_read, roll_calls};
-use old_members::Speculation;
 use replies::{Executed, Replies};
 use room::Room;
 use task::{Head, JobError, Task};
@@ -77,7 +74,6 @@ struct Pipeline {
     pending: Pending,
     /// The log's time, as of the last entry of the pipeline.
     time: u64,
-    speculation: Speculation,
 }
 
 struct Executor<'a> {
@@ -94,8 +90,8 @@ struct Executor<'a> {
     /// The blocked clients of all nodes.
     blocked_clients: BlockedClients,
     subscriber_counts: SubscriberCounts,
-    /// The term and the dialect for which `blocked_clients` and `subscriber_counts` are valid.
-    epoch: Option<(Term, Dialect)>,
+    /// The term for which `blocked_clients` and `subscriber_counts` are valid.
+    term: Option<Term>,
 }
 
 /// Executes jobs until the queue is closed.
@@ -112,7 +108,7 @@ pub(super) fn run(group: &Group) {
         entries: Packer::default(),
         blocked_clients: BlockedClients::default(),
         subscriber_counts: SubscriberCounts::default(),
-        epoch: None,
+        term: None,
     };
     let mut taken = Vec::new();
     loop {
@@ -161,33 +157,31 @@ impl Executor<'_> {
     fn batch(&mut self, jobs: &mut Jobs, deadline: Instant) -> Result<(), Error> {
         let group = self.group;
         group.await_load(deadline)?;
-        let dialect = self.group.versions.dialect();
-        if self.pipeline.is_none() && dialect.has_time() {
+        if self.pipeline.is_none() {
             // A new leader asks for the dates while its first entry is committed.
             group.now(deadline)?;
         }
-        let mut pipeline = self.ready_pipeline(jobs[0].head(), dialect, deadline)?;
-        let now = if dialect.has_time() { group.now(deadline) } else { Ok(0) };
+        let mut pipeline = self.ready_pipeline(jobs[0].head(), deadline)?;
+        let now = group.now(deadline);
         let (pin, summary) = group.keys()?.pin_with_summary();
         if summary.applied_index >= pipeline.appender.next().index {
             // Another entry has taken the next index.
             return Ok(());
         }
-        let epoch = Some((pipeline.appender.next().term, dialect));
+        let term = Some(pipeline.appender.next().term);
         let has_failed = self.replies.take_failure();
-        if has_failed || self.epoch != epoch {
-            self.blocked_clients = BlockedClients::new(group.store.receipts.base(), dialect.keeps_replies());
+        if has_failed || self.term != term {
+            self.blocked_clients = BlockedClients::new(group.store.receipts.base());
             self.subscriber_counts.clear();
-            self.epoch = epoch;
+            self.term = term;
         }
         let result = now.map(|now| {
             let blocked_clients = &mut self.blocked_clients;
             blocked_clients.begin_batch();
             let subscriber_counts = &mut self.subscriber_counts;
-            let events = if dialect.has_events() { group.setting(EVENTS_SETTING) } else { None };
             subscriber_counts.settled_round = group.roll_calls.settled_round();
-            subscriber_counts.events = Events(events.unwrap_or(0) as u16);
-            self.room.begin(group, dialect);
+            subscriber_counts.events = Events(group.setting(EVENTS_SETTING).unwrap_or(0) as u16);
+            self.room.begin(group);
             let bounds = Bounds { memory_bytes: self.room.limit, ..group.config.bounds };
             let full_disk = group.host.full_disk();
             let entry_bytes = group.replica().config().max_command_bytes;
@@ -198,7 +192,7 @@ impl Executor<'_> {
                 payload_bytes += head.payload_bytes;
             }
             let has_trials = needs_lua && self.trials.begin_batch(time::now());
-            let Pipeline { number, appender, pending, time, speculation } = &mut pipeline;
+            let Pipeline { number, appender, pending, time } = &mut pipeline;
             let mut execute = || {
                 let write_batch = WriteBatch::for_reads(&pin, &summary, now, bounds).for_writes(
                     pending,
@@ -234,11 +228,9 @@ impl Executor<'_> {
                     blocked_clients,
                     room: &mut self.room,
                     trials: has_trials.then_some(&mut self.trials),
-                    dialect,
                     full_disk,
                     entry_bytes,
                     time,
-                    speculation,
                     receipt: Vec::new(),
                 }
                 .run(jobs);
@@ -263,12 +255,7 @@ impl Executor<'_> {
     }
 
     /// Returns a pipeline on which the job with `head` can be executed.
-    fn ready_pipeline(
-        &mut self,
-        head: &Head,
-        dialect: Dialect,
-        deadline: Instant,
-    ) -> Result<Pipeline, Error> {
+    fn ready_pipeline(&mut self, head: &Head, deadline: Instant) -> Result<Pipeline, Error> {
         let replica = self.group.replica();
         let store = &self.group.store;
         let most_pending = store.budget.share();
@@ -278,7 +265,6 @@ impl Executor<'_> {
                 .take_if(|pipeline| pipeline.appender.is_broken() || pipeline.appender.next().term != term);
             match &mut self.pipeline {
                 Some(pipeline) => {
-                    pipeline.speculation.advance(store, pipeline.appender.next().index);
                     let serving_bytes = if self.blocked_clients.has_ready() { SERVING_BYTES } else { 0 };
                     if pipeline.pending.allocated_bytes() >= most_pending {
                         pipeline.pending.advance(store.view().published());
@@ -287,7 +273,7 @@ impl Executor<'_> {
                         && !self.group.memory.defragmenter.holds_executor()
                         && self.replies.has_room()
                         && pipeline.appender.has_room(head.operations, head.payload_bytes + serving_bytes);
-                    if has_room && pipeline.speculation.admits(head.is_opaque, dialect) {
+                    if has_room {
                         return Ok(self.pipeline.take().expect("it is there"));
                     }
                 }
@@ -308,7 +294,6 @@ impl Executor<'_> {
                             appender,
                             pending: Pending::default(),
                             time: summary.time,
-                            speculation: Speculation::default(),
                         });
                         continue;
                     }
@@ -332,9 +317,6 @@ impl Executor<'_> {
 pub(super) enum Appended {
     Nothing,
     Entry,
-    /// The operation has the entry at this position of its batch, and the outcome of applying that
-    /// entry is its answer.
-    Opaque(usize),
 }
 
 /// What must happen before an operation.
@@ -354,12 +336,10 @@ pub(super) struct JobBatch<'a> {
     room: &'a mut Room,
     /// Set if the scripts of this batch run on the executor's fiber.
     trials: Option<&'a mut Trials>,
-    dialect: Dialect,
     full_disk: Option<&'a str>,
     /// The limit on the size of one entry.
     entry_bytes: usize,
     time: &'a mut u64,
-    speculation: &'a mut Speculation,
     /// Memory for the receipt that is being made.
     receipt: Vec<u8>,
 }
@@ -402,7 +382,7 @@ impl JobBatch<'_> {
                     trace.in_scope(|| self.flush());
                 }
             }
-            let goes_on = |next: &Head| self.takes(next.is_opaque) && self.output.has_room(next);
+            let goes_on = |next: &Head| self.takes_more() && self.output.has_room(next);
             if self.output.bytes >= BATCH_BYTES
                 || self.needs_thread()
                 || ((needs_lua || self.write_batch.has_taken_turn()) && time::now() >= end)
@@ -421,17 +401,14 @@ impl JobBatch<'_> {
 
     /// Queues the entries and the jobs that the batch has so far.
     fn flush(&mut self) {
-        // With older members, the log has commands instead of effects. This node then executes the
-        // commands at apply, as those members do.
-        let changes = self.write_batch.close().filter(|_| self.dialect.has_effects());
+        let changes = self.write_batch.close();
         self.output.flush(changes);
     }
 
-    /// Whether an operation may see the pending changes, overtakes no blocked client, and need not
-    /// wait for apply or for eviction.
-    pub(super) fn takes(&self, is_opaque: bool) -> bool {
-        self.speculation.admits(is_opaque, self.dialect)
-            && !self.blocked_clients.has_ready()
+    /// Whether a further operation overtakes no blocked client, and need not wait for apply or for
+    /// eviction.
+    pub(super) fn takes_more(&self) -> bool {
+        !self.blocked_clients.has_ready()
             && self.write_batch.pending_bytes() < self.budget().share()
             && !self.room.is_behind
     }
@@ -447,7 +424,7 @@ impl JobBatch<'_> {
     /// Whether the entries of this batch have receipts that a forwarding node finds if it searches
     /// the log up to the end of `term`.
     pub(super) fn leaves_receipts(&self, term: Term) -> bool {
-        self.dialect.has_effects() && self.output.appender.next().term <= term
+        self.output.appender.next().term <= term
     }
 
     pub(super) fn budget(&self) -> &Arc<Budget> {
@@ -523,22 +500,21 @@ impl JobBatch<'_> {
                 },
             );
             if self.write_batch.entry().is_some() {
-                self.append(None, || true);
+                self.append(|| true);
             }
         }
     }
 
-    /// Ends the write batch's entry, and queues it or `old_entry`. Returns its position.
+    /// Ends the write batch's entry, and queues it.
     #[inline(always)]
-    fn append(&mut self, old_entry: Option<&[u8]>, only_consumes: impl FnOnce() -> bool) -> usize {
-        let position = self.output.push(old_entry.or(self.write_batch.entry()).expect("it has effects"));
+    fn append(&mut self, only_consumes: impl FnOnce() -> bool) {
+        self.output.push(self.write_batch.entry().expect("it has effects"));
         if self.blocked_clients.has_waiters() {
             self.blocked_clients.note_changes(&self.write_batch, only_consumes());
         }
         self.write_batch.last_slot().into_iter().for_each(|slot| self.group.load.note(slot));
         self.output.allocated += self.write_batch.seal();
         *self.time = self.write_batch.time();
-        position
     }
 
     /// Begins an entry, runs an operation in it, and adds its answer to `answers`. Returns the
@@ -557,7 +533,6 @@ impl JobBatch<'_> {
             blocked_clients: Some(self.blocked_clients),
             arrived: head.arrived,
             deadline: head.deadline,
-            dialect: self.dialect,
             has_lua: head.needs_lua,
             trials: self.trials.as_deref_mut(),
             texts: None,
@@ -627,9 +602,6 @@ impl JobBatch<'_> {
         if write_batch.entry().is_none() {
             return Appended::Nothing;
         }
-        if !self.dialect.has_effects() {
-            return self.append_old(operation, answer, is_refused);
-        }
         let Origin { request_id, author, .. } = head.origin;
         if request_id != 0 {
             self.receipt.clear();
@@ -643,7 +615,7 @@ impl JobBatch<'_> {
             *answer = operation.stopped(Stop::Effects);
             return Appended::Nothing;
         }
-        self.append(None, || operation.only_consumes());
+        self.append(|| operation.only_consumes());
         Appended::Entry
     }
 }
@@ -680,12 +652,10 @@ impl Output<'_> {
         self.deadline = Some(self.deadline.map_or(deadline, |earlier| earlier.min(deadline)));
     }
 
-    /// Adds an entry, and returns its position.
     #[inline(always)]
-    fn push(&mut self, entry: &[u8]) -> usize {
+    fn push(&mut self, entry: &[u8]) {
         self.bytes += entry.len();
         self.entries.push(entry);
-        self.entries.len() - 1
     }
 
     /// Queues the entries for the log, their changes for apply, and the jobs for their answers.
@@ -699,13 +669,10 @@ impl Output<'_> {
         };
         let entries = self.entries.take(self.appender.next());
         self.bytes = 0;
-        // Only the entries for older members have outcomes of their own.
-        let wants_outcomes = changes.is_none();
         if let Some(changes) = changes {
             self.store.offers.offer(changes, &entries);
         }
-        let appending =
-            (!entries.is_empty()).then(|| self.appender.append_runs(entries, wants_outcomes, deadline));
+        let appending = (!entries.is_empty()).then(|| self.appender.append_runs(entries, false, deadline));
         let jobs = std::mem::take(&mut self.jobs);
         let next = self.appender.next();
         let write_batches =

@@ -48,8 +48,6 @@ pub(super) struct Job<T: Operation> {
     charge: Option<Charge>,
     is_taken: bool,
     has_entries: bool,
-    /// Answers that the log gives: their positions in `answers`, and those of their entries.
-    from_log: Vec<(usize, usize)>,
     reply: mailbox::Sender<Finished<T>>,
 }
 
@@ -77,7 +75,6 @@ impl<T: Operation> Job<T> {
                 needs_lua,
                 operations: operations.len(),
                 payload_bytes,
-                is_opaque: operations[0].is_opaque(),
                 origin,
                 trace,
             },
@@ -87,7 +84,6 @@ impl<T: Operation> Job<T> {
             charge: None,
             is_taken: false,
             has_entries: false,
-            from_log: Vec::new(),
             reply,
         };
         (Box::write(memory, job), JobHandle(client))
@@ -143,7 +139,7 @@ impl<T: Operation> Task for Job<T> {
             }
             let is_timed = self.head.needs_lua || work >= TIMED_WORK;
             let is_long = work >= TURN_WORK || (is_timed && time::now() >= turn_end);
-            if position > 0 && (bytes >= reply_bytes || is_long || !batch.takes(operation.is_opaque())) {
+            if position > 0 && (bytes >= reply_bytes || is_long || !batch.takes_more()) {
                 break;
             }
             let appended = match batch.execute(operation, &self.head, &mut self.answers, logged) {
@@ -151,9 +147,6 @@ impl<T: Operation> Task for Job<T> {
                 None if position == 0 => return false,
                 None => break,
             };
-            if let Appended::Opaque(entry) = appended {
-                self.from_log.push((position, entry));
-            }
             let answer = &self.answers[position];
             bytes += T::answer_bytes(answer);
             work += batch.work();
@@ -176,14 +169,9 @@ impl<T: Operation> Task for Job<T> {
         true
     }
 
-    fn finish(mut self: Box<Self>, end: Result<End<'_>, JobError>) {
+    fn finish(self: Box<Self>, end: Result<End, JobError>) {
         let finished = match end {
-            Ok(End::Committed(outcomes)) => {
-                for (answer, entry) in self.from_log {
-                    self.answers[answer] = Ok(T::from_outcome(outcomes[entry].clone()));
-                }
-                Ok((self.answers, None))
-            }
+            Ok(End::Committed) => Ok((self.answers, None)),
             Ok(End::Unconfirmed(term)) => {
                 assert!(!self.has_entries, "a write of term {term} is answered without a commit");
                 Ok((self.answers, Some(term)))

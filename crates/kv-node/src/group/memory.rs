@@ -12,7 +12,6 @@ use kv_protocol::command::DatabaseCounts;
 use kv_store::keyspace::Store;
 
 use super::defragmenter::Defragmenter;
-use super::dialect::Dialect;
 use super::eviction::{POLICIES, Policy};
 use super::memory_throttle::MemoryThrottle;
 
@@ -84,11 +83,6 @@ impl MemoryLimit {
     #[inline]
     pub(super) fn policy(&self) -> Option<Policy> {
         *POLICIES.get(self.store.view().setting(POLICY_SETTING).or(self.own_policy)? as usize)?
-    }
-
-    /// The policy for members that understand `dialect`.
-    pub(super) fn policy_at(&self, dialect: Dialect) -> Option<Policy> {
-        if dialect.can_evict() { self.policy() } else { None }
     }
 
     /// Whether a policy is set, and there are keys of its kind.

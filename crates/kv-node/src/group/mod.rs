@@ -13,7 +13,7 @@
 //!   as commands.
 //! - `reads`: batches without a write. `scripts`: what runs Lua, and stops it.
 //! - `clock`: the time by which keys expire. `expiry`: their removal.
-//! - `versions`: what all members understand; `dialect`: what the log may therefore contain.
+//! - `versions`: what all members understand.
 //! - `memory`: `max_memory`; `eviction`; `budget`.
 //! - `presence`: the blocked clients of all nodes. `roll_calls`: the wait for subscribers.
 //! - `load`: the slots that are written most. `freshness`: whether its users are current.
@@ -24,7 +24,6 @@
 mod budget;
 mod clock;
 mod defragmenter;
-mod dialect;
 mod eviction;
 mod executor;
 mod expiry;
@@ -86,7 +85,6 @@ use job::Job;
 use load::Load;
 use operation::BackgroundTask;
 
-pub(crate) use dialect::Dialect;
 pub use expiry::PERIOD as EXPIRY_PERIOD;
 pub use memory::MemoryLimit;
 pub use operation::{Answer, Answers};
@@ -124,7 +122,7 @@ pub trait Host: Send + Sync + 'static {
 }
 
 /// See [`Host::dates`].
-pub type Dates = Box<dyn Iterator<Item = (NodeId, Option<u64>)>>;
+pub type Dates = Box<dyn Iterator<Item = (NodeId, u64)>>;
 
 /// The settings of a group.
 #[derive(Clone, Copy, Debug)]

@@ -9,7 +9,7 @@ use kv_protocol::command::program::put_answers;
 use kv_protocol::command::reply::Types;
 use kv_protocol::command::reserved::is_hidden;
 use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
-use kv_protocol::command::{Call, Command, Error, Outcome, Program, Refusal, Reply};
+use kv_protocol::command::{Call, Error, Program, Reply};
 use kv_store::keyspace::WriteBatch;
 use kv_store::redis::blocking::only_consumes;
 use kv_store::redis::spec::INTERNAL;
@@ -120,24 +120,6 @@ pub trait Operation: Clone + Send + Sync + 'static {
 
     /// Loads the keys that operations are likely to read into the cache.
     fn prefetch(_: &WriteBatch<'_>, _: &[Self]) {}
-
-    /// Returns the command that members before 0.3.0 get instead of the operation's effects, if
-    /// that command is the operation itself.
-    fn old_command(&self, _: &Answer<Self>) -> Option<&Command> {
-        None
-    }
-
-    /// Whether members before 0.3.0 may give the operation another outcome than the executor does.
-    /// They evict sessions, and have their own limits for a transaction. The client then gets their
-    /// outcome.
-    fn is_opaque(&self) -> bool {
-        false
-    }
-
-    /// Converts the outcome of such an opaque operation into its answer.
-    fn from_outcome(outcome: Outcome) -> Self::Output {
-        unreachable!("only opaque operations are answered by {outcome:?}")
-    }
 }
 
 /// A borrowed list of operations. A job of the executor shares the list if it has an owner, and
@@ -365,14 +347,11 @@ impl Operation for BackgroundTask {
 
     fn execute(&self, write_batch: &mut WriteBatch<'_>, context: &mut Context<'_>) -> Answer<BackgroundTask> {
         match self {
-            BackgroundTask::Time if !context.dialect.has_time() => {
-                return Err(Error::refused(Refusal::Skipped));
-            }
             BackgroundTask::Time => write_batch.log_time(),
             BackgroundTask::Evict => {}
             BackgroundTask::Keep(texts) => context.texts = Some(texts.clone()),
             BackgroundTask::Tick { round_trip, lost } => {
-                context.blocked_clients.as_mut().expect("a chore writes").tick(
+                context.blocked_clients.as_mut().expect("a background task writes").tick(
                     write_batch,
                     *round_trip,
                     lost,

@@ -19,7 +19,6 @@ use kv_store::requests::NOT_ROUTED;
 use kv_values::budget::{Budget, Part, SMALL_BYTES, Scratch};
 use kv_values::contain::contain;
 
-use super::dialect::Dialect;
 use super::operation::{Answer, BackgroundTask, Operation};
 
 use super::scripts::Context;
@@ -75,7 +74,6 @@ impl Group {
             blocked_clients: None,
             arrived: time::recent(),
             deadline: options.deadline,
-            dialect: if has_lua { self.versions.dialect() } else { Dialect::default() },
             has_lua,
             trials: None,
             texts: None,

@@ -29,7 +29,6 @@ use kv_store::redis::session::{Environment, FindPermit, Listener, Session};
 use kv_store::redis::{self, Reach, Route};
 
 use super::Group;
-use super::dialect::Dialect;
 use super::presence::BlockedClients;
 use crate::group::cross_slot::CrossSlotCounters;
 pub(super) use trials::Trials;
@@ -131,7 +130,6 @@ impl Scripts {
                 budget: write_batch.budget().cloned().unwrap_or_default(),
             },
             reach: (!is_one_script).then(|| Reach::Within(Route::of(program, false))).into(),
-            keeps: context.dialect.keeps_scripts(),
             environment: Arc::clone(&self.environment),
             rights: if let Program::Limited { user, .. } = program { Some(self.rights(user)) } else { None },
             notes: Default::default(),
@@ -153,7 +151,7 @@ impl Scripts {
             return Err(Error::refused(Refusal::Overloaded));
         }
         notes.counts.iter().for_each(|count| self.environment.count(count));
-        if context.dialect.keeps_scripts() && !notes.texts.is_empty() {
+        if !notes.texts.is_empty() {
             context.texts.get_or_insert_default().append(&mut notes.texts);
         }
         if let Some(effect) = notes.cross_slot_effect {
@@ -242,7 +240,6 @@ pub struct Context<'a> {
     /// When its batch came to the group.
     pub(super) arrived: Instant,
     pub(super) deadline: Instant,
-    pub(super) dialect: Dialect,
     /// Whether this thread may run scripts.
     pub(super) has_lua: bool,
     /// Set if scripts run on the fiber of the executor.

@@ -33,7 +33,7 @@ impl Host for Machine {
     fn dates(&self, _: &Membership, _: u64, _: Instant) -> Dates {
         let own = self.id;
         let date = self.date();
-        Box::new((0..3).map(NodeId).filter(move |id| *id != own).map(move |id| (id, Some(date))))
+        Box::new((0..3).map(NodeId).filter(move |id| *id != own).map(move |id| (id, date)))
     }
 
     fn full_disk(&self) -> Option<String> {

@@ -26,9 +26,8 @@ const KEYS: [&str; 3] = ["a", "b", "c"];
 const SCRIPT: &str = "local seen = {} for n, key in ipairs(KEYS) do seen[n] = redis.call('get', key) \
     if ARGV[1] then redis.call('append', key, ARGV[1]) end end return seen";
 
-/// With `has_types`, a transaction adds its number to a collection of each type, and reads their
-/// lengths last.
-fn program(number: usize, keys: &[usize], writes: bool, has_types: bool) -> Program {
+/// A transaction adds its number to a collection of each type, and reads their lengths last.
+fn program(number: usize, keys: &[usize], writes: bool) -> Program {
     let call = |words: Vec<&str>| Call {
         database: 0,
         words: words.iter().map(|word| Bytes::from(word.to_string())).collect(),
@@ -45,7 +44,7 @@ fn program(number: usize, keys: &[usize], writes: bool, has_types: bool) -> Prog
     let appends = keys.clone().filter(|_| writes).map(|key| call(vec!["APPEND", key, &mark]));
     let additions = ["RPUSH l #", "SADD s #", "HSET h # #", "ZADD z 1 #", "XADD x * # #"];
     let lengths = ["LLEN l", "SCARD s", "HLEN h", "ZCARD z", "XLEN x"];
-    let others = additions.into_iter().filter(|_| writes).chain(lengths).filter(|_| has_types);
+    let others = additions.into_iter().filter(|_| writes).chain(lengths);
     let others =
         others.map(|line| call(line.split(' ').map(|word| if word == "#" { &mark } else { word }).collect()));
     Program::Transaction {
@@ -55,14 +54,11 @@ fn program(number: usize, keys: &[usize], writes: bool, has_types: bool) -> Prog
 }
 
 /// Sends a batch of operations to a node, and records what becomes of them.
-fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool)>, has_types: bool) {
+fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool)>) {
     let first = history.lock().unwrap().len();
     let began = time::now();
-    let batch: Vec<Program> = plans
-        .iter()
-        .zip(first..)
-        .map(|((keys, writes), number)| program(number, keys, *writes, has_types))
-        .collect();
+    let batch: Vec<Program> =
+        plans.iter().zip(first..).map(|((keys, writes), number)| program(number, keys, *writes)).collect();
     history.lock().unwrap().extend(plans.into_iter().map(|(keys, writes)| Record {
         keys,
         writes,
@@ -83,7 +79,7 @@ fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool
         record.is_refused = matches!(answer, Err(Error::NotExecuted { .. }));
         match answer {
             Ok(Reply::Array(replies)) => {
-                if has_types && matches!(program, Program::Transaction { .. }) {
+                if matches!(program, Program::Transaction { .. }) {
                     let lengths = &replies[replies.len() - 5..];
                     let is_same =
                         |length: &Reply| matches!(length, Reply::Integer(_)) && *length == lengths[0];
@@ -100,9 +96,7 @@ fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool
 /// Runs clients and faults. The last record is a read of all keys after both have ended.
 fn history(seed: u64) -> Vec<Record> {
     let history = Arc::<Mutex<Vec<Record>>>::default();
-    // Every fourth run has members of 0.2.0.
-    let has_types = seed % 4 != 3;
-    let network = Network::start(seed, if has_types { APPLICATION_VERSION } else { 6 }, 0);
+    let network = Network::start(seed, APPLICATION_VERSION, 0);
     let nodes = network.nodes();
     let end = time::now() + Duration::from_secs(6);
     let client = |_| {
@@ -112,7 +106,7 @@ fn history(seed: u64) -> Vec<Record> {
             while time::now() < end {
                 let plan =
                     |_| (Vec::from_iter((below(3)..).take(2 + below(2)).map(|key| key % 3)), below(4) > 0);
-                send(&nodes[below(3)], &history, (0..1 + below(3)).map(plan).collect(), has_types);
+                send(&nodes[below(3)], &history, (0..1 + below(3)).map(plan).collect());
                 time::sleep(millis(0, 120));
             }
         })
@@ -138,7 +132,7 @@ fn history(seed: u64) -> Vec<Record> {
     while history.lock().unwrap().last().is_none_or(|last| last.began < end || last.seen.is_none()) {
         assert!(time::now() < end + Duration::from_secs(60), "the cluster does not answer");
         time::sleep(millis(10, 20));
-        send(&nodes[below(3)], &history, vec![(vec![0, 1, 2], false)], has_types);
+        send(&nodes[below(3)], &history, vec![(vec![0, 1, 2], false)]);
     }
     network.stop();
     std::mem::take(&mut history.lock().unwrap())

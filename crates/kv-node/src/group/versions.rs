@@ -1,4 +1,4 @@
-//! Sees to it that the log has no command that a member does not understand.
+//! `Versions` keeps commands that a member does not understand out of the log.
 //!
 //! The list of members records which version of the application each of them runs
 //! ([`APPLICATION_VERSION`](kv_protocol::command::APPLICATION_VERSION)). The lowest one decides
@@ -12,8 +12,6 @@ use kv_protocol::command::since::lowest_version;
 use kv_store::machine::KvMachine;
 use raft_core::core::{Member, Membership, NodeId};
 use raft_core::replica::Replica;
-
-use super::dialect::Dialect;
 
 /// The versions of the members, as one node knows them.
 pub struct Versions {
@@ -36,12 +34,8 @@ impl Versions {
         self.common_among(&self.replica.get().map(Replica::members).unwrap_or_default())
     }
 
-    pub(super) fn dialect(&self) -> Dialect {
-        Dialect(self.common())
-    }
-
     /// The version that all of `members` understand.
-    pub(super) fn common_among(&self, members: &Membership) -> u16 {
+    fn common_among(&self, members: &Membership) -> u16 {
         match members.get(self.id) {
             // A node that receives its log anew passes through old lists, and forwards as well.
             Some(own)
@@ -81,18 +75,14 @@ impl Versions {
         let known = |member: &Member| {
             if member.id == self.id { self.own } else { member.application }
         };
-        let older = || members.members().iter().filter(|member| known(member) < version);
-        let ids: Vec<String> = older().map(|member| member.id.to_string()).collect();
+        let older = members.members().iter().filter(|member| known(member) < version);
+        let ids: Vec<String> = older.map(|member| member.id.to_string()).collect();
         let cause = match &ids[..] {
             [] => "the cluster has not recorded the upgrade of this node yet".to_owned(),
             [id] => format!("node {id} runs an older one"),
             ids => format!("at least one of the nodes {} runs an older one", ids.join(", ")),
         };
-        let mut message = format!("this command needs a newer release on all nodes, and {cause}");
-        // Neither a node of 0.1.0 nor one that has missed the bootstrap has reported a version.
-        if older().any(|member| member.application == 0) {
-            message += " or has not joined the cluster yet";
-        }
+        let message = format!("this command needs a newer release on all nodes, and {cause}");
         Error::Rejected { message }
     }
 }

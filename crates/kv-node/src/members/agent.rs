@@ -12,13 +12,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::{offload, time};
-use kv_protocol::command::since::DIRECTORIES_SINCE;
 use raft_core::core::{Membership, NodeId, Term};
 use raft_core::replica::{Origin, Prepared, Replica, ReplicaError, StateMachine, set_aside};
 use raft_core::wal::{Disk, is_damage, is_full};
 
 use super::claims::Round;
-use super::facts::{Answer, Facts, NodeInfo, PeerAddress, Question, Reply, StandIn, ids, numbers};
+use super::facts::{
+    Answer, Facts, NodeInfo, PeerAddress, Question, Reply, StandIn, TRUE_INCARNATIONS, ids, numbers,
+};
 use super::gate::Votes;
 use super::inquiry::inquire;
 use super::notes::{self, Notes};
@@ -68,15 +69,15 @@ pub trait Host: Send + Sync + 'static {
     -> Result<Reply, String>;
 
     /// Reports to the transport that the process of node `id` is at `address`. The transport learns
-    /// addresses by itself, but cannot choose between two directories of a node, and a peer of
-    /// version 0.5 or earlier advertises none.
+    /// addresses by itself, but cannot choose between two directories of a node.
     fn reach(&self, id: NodeId, address: &str);
 
     /// Asks node `id` to transfer its leadership if it leads in `term` or an earlier one.
     fn end_term(&self, id: NodeId, term: Term, deadline: Instant);
 
-    /// Asks the leader to record the directory of this node. A leader of version 0.2 needs that.
-    fn ask_to_replace(&self, leader: NodeId, deadline: Instant);
+    /// The nodes of the cluster that were refused for their release when
+    /// they were last reached.
+    fn outdated_nodes(&self) -> Vec<NodeId>;
 }
 
 /// Why a node takes no part in its cluster.
@@ -271,11 +272,16 @@ impl<H: Host> Agent<H> {
         if own.data().is_some_and(|data| data.leader.is_some()) {
             self.led_at = now;
         }
-        let called_at = self.roster().state.lock(|state| state.called_at);
+        let outdated = self.host.outdated_nodes();
+        let called_at = self.roster().state.lock(|state| {
+            state.outdated.clone_from(&outdated);
+            state.called_at
+        });
         let step = decide(Facts {
             conf: &self.roster().conf,
             own: &own,
             answers: &self.answers,
+            outdated: &outdated,
             is_called: called_at.is_some_and(|then| now.saturating_duration_since(then) < PEER_TIMEOUT),
             waited: now.saturating_duration_since(self.led_at),
             uptime: now.saturating_duration_since(self.began),
@@ -517,7 +523,6 @@ impl<H: Host> Agent<H> {
         }
         match upkeep {
             Upkeep::Done | Upkeep::Later => {}
-            Upkeep::Request(leader) => self.host.ask_to_replace(leader, self.deadline(ANSWER_TIMEOUT)),
             Upkeep::TransferLeadership(transferee) => replica.transfer_leadership(transferee),
             Upkeep::Record(next, text) => {
                 // The list may have changed since the round began. Then the next round decides
@@ -624,7 +629,7 @@ impl<H: Host> Agent<H> {
             .iter()
             .filter(|claim| (claim.node, claim.incarnation) == (conf.id, own))
             .map(|claim| claim.former);
-        let prepared = prepared.campaigns_only_as(formers.chain([own]).collect(), DIRECTORIES_SINCE);
+        let prepared = prepared.campaigns_only_as(formers.chain([own]).collect(), TRUE_INCARNATIONS);
         let replica = self.host.start(prepared.guarded_against_forced_leaders(), start)?;
         assert!(roster.replica.set(replica).is_ok(), "a node starts one replica");
         roster.state.lock(|state| state.note.clear());

@@ -9,9 +9,8 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_process::net::attempts::Attempts;
-use kv_protocol::command::FIRST_APPLICATION_VERSION;
 use kv_protocol::command::health::spare_voters;
-use kv_protocol::command::since::{DIRECTORIES_SINCE, WITNESSES_SINCE, lowest_version};
+use kv_protocol::command::since::lowest_version;
 use raft_core::core::{ChangeRefused, Member, Membership, NodeId, Standing};
 use raft_core::replica::{ChangeError, Replica, StateMachine};
 
@@ -134,9 +133,6 @@ fn check_witness(members: &Membership, id: NodeId, change: &Change) -> Result<()
         (Change::Add { is_witness: true, .. }, Some(false)) => {
             Err(format!("node {id} is a data node. To make it a witness, restart it with node{id}witness=on"))
         }
-        (Change::Add { is_witness: true, .. }, None) if lowest_version(members) < WITNESSES_SINCE => {
-            Err("a witness needs 0.6.0 or later on all members. Upgrade them first".to_owned())
-        }
         _ => Ok(()),
     }
 }
@@ -154,10 +150,8 @@ fn edit(
         let mut member = Member::new(id);
         member.incarnation = node.incarnation;
         member.witness = node.is_witness;
-        member.application = node.application.max(FIRST_APPLICATION_VERSION);
-        if lowest_version(members) >= DIRECTORIES_SINCE {
-            member.zone.clone_from(&node.zone.name);
-        }
+        member.application = node.application;
+        member.zone.clone_from(&node.zone.name);
         member
     });
     let Some(mut member) = members.get(id).cloned().or(newcomer) else { return };
@@ -232,7 +226,7 @@ fn meet<S: StateMachine>(
 }
 
 fn is_too_old(node: &NodeInfo, members: &Membership) -> bool {
-    node.application.max(FIRST_APPLICATION_VERSION) < lowest_version(members)
+    node.application < lowest_version(members)
 }
 
 /// Refuses a change after which the loss of a zone would stop the cluster, if it does not now.

@@ -3,11 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kv_protocol::command::since::DIRECTORIES_SINCE;
 use raft_core::core::{EntryId, Index, Member, Membership, NodeId, Term};
 
 use super::occasion::Occasion;
 use super::start::Start;
+
+/// A stored list of members with a lower version may have the incarnation of a replaced directory.
+/// Until the leader has recorded the upgrade of such a list, any directory of a member counts, and
+/// only the rules for terms and withheld votes protect the cluster.
+pub(super) const TRUE_INCARNATIONS: u16 = 7;
 
 /// A node, and a peer port at which it may be.
 pub(crate) type PeerAddress = (NodeId, String);
@@ -47,7 +51,7 @@ pub struct NodeInfo {
     pub(crate) application: u16,
     /// Whether it was given [`VOTE_FLAG`](super::VOTE_FLAG) without an occasion.
     pub(crate) is_forced: bool,
-    /// The nodes of its conf file. Empty before version 0.3.
+    /// The nodes of its conf file.
     pub(crate) configured: Vec<NodeId>,
     pub(crate) zone: Zone,
     /// Whether it runs as a witness.
@@ -78,7 +82,7 @@ pub enum Holds {
 pub struct Data {
     /// The number of its cluster; 0 if it knows none.
     pub(crate) cluster: u64,
-    /// The clusters of which `recover` has made that one. Empty before version 0.4.
+    /// The clusters of which `recover` has made that one.
     pub(crate) ancestors: Vec<u64>,
     /// The members with which the log begins. Empty if it does not know them.
     pub(crate) founders: Membership,
@@ -88,7 +92,7 @@ pub struct Data {
     pub(crate) addresses: Vec<(NodeId, String)>,
     pub(crate) term: Term,
     pub(crate) leader: Option<NodeId>,
-    /// The last entry of its log. Zero before version 0.3.
+    /// The last entry of its log.
     pub(crate) last: EntryId,
     /// Whether it holds everything that its node has ever acknowledged.
     pub(crate) remembers: bool,
@@ -122,7 +126,7 @@ pub(crate) struct StandIn {
 pub struct Question {
     /// The caller's start, if it has data.
     pub start: Option<Start>,
-    /// The node that the caller expects here, and the caller. `None` before version 0.3.
+    /// The node that the caller expects here, and the caller. `None` if it stays anonymous.
     pub caller: Option<(NodeId, NodeInfo)>,
 }
 
@@ -152,6 +156,8 @@ pub(super) struct Facts<'a> {
     pub(super) own: &'a NodeInfo,
     /// The answers of one round.
     pub(super) answers: &'a [Answer],
+    /// The nodes that are refused for their release, and so give no answer.
+    pub(super) outdated: &'a [NodeId],
     /// Whether Raft messages have arrived lately, while the node has no replica.
     pub(super) is_called: bool,
     /// The time since the start, or since the last round with a leader.
@@ -242,6 +248,7 @@ impl<'a> Facts<'a> {
             conf,
             own,
             answers,
+            outdated: &[],
             is_called: false,
             waited: Duration::ZERO,
             uptime: Duration::ZERO,
@@ -269,7 +276,7 @@ impl<'a> Facts<'a> {
 /// The incarnation whose votes count for a member: the listed one, or its latest stand-in. 0 if any
 /// counts.
 pub(super) fn voting_directory(members: &Membership, stand_ins: &[StandIn], id: NodeId) -> u64 {
-    if members.application() < DIRECTORIES_SINCE {
+    if members.application() < TRUE_INCARNATIONS {
         return 0;
     }
     let follow = |directory, stand_in: &StandIn| match (stand_in.node, stand_in.former) == (id, directory) {

@@ -62,6 +62,8 @@ pub(super) struct State {
     pub(super) addresses: BTreeMap<NodeId, String>,
     /// The nodes that have called since the last round, by their id and address.
     pub(super) callers: BTreeMap<(NodeId, String), NodeInfo>,
+    /// The nodes that are refused for their release.
+    pub(super) outdated: Vec<NodeId>,
     /// Whether a message was dropped since the last round.
     pub(super) has_refused: bool,
     /// When a message has arrived last while there was no replica.
@@ -207,14 +209,16 @@ impl<S: StateMachine> Roster<S> {
         offload(move || write(name, &text))
     }
 
-    /// Whether a frame of Raft messages from this start may be read. Version 0.1 names no start.
+    /// Whether a frame of Raft messages from this start may be read.
     pub fn accepts(&self, start: Option<Start>) -> bool {
         let has_replica = self.replica.get().is_some();
         self.state.lock(|state| {
             if !has_replica {
                 state.called_at = Some(time::now());
             }
-            let is_accepted = has_replica && start.is_none_or(|start| state.notes.accepts(&start));
+            let is_known =
+                |start: Start| state.notes.accepts(&start) && !state.outdated.contains(&start.node());
+            let is_accepted = has_replica && start.is_some_and(is_known);
             state.has_refused |= !is_accepted;
             is_accepted
         })
@@ -265,12 +269,6 @@ impl<S: StateMachine> Roster<S> {
             .get(self.conf.id)
             .is_some_and(|own| !is_recorded(own, replica.incarnation()) || own.promote && !own.votes());
         is_pending || !replica.remembers() || !self.state.lock(|state| state.is_counted)
-    }
-
-    /// Makes the agent ask the others soon.
-    pub fn ask_soon(&self) {
-        self.state.lock(|state| state.has_refused = true);
-        self.wake.notify_one();
     }
 
     /// Ends the agent.

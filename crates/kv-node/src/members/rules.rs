@@ -11,6 +11,7 @@
 //!
 //! | its data directory | what the node learns | what the node does |
 //! |---|---|---|
+//! | any | A member runs a release that is too old. | It counts that member as down, and names it. It neither bootstraps nor votes by force. |
 //! | empty | No node has data, and this node has `--join`. Or a running cluster connects to it. | It waits. |
 //! | empty | All nodes of the configuration file answer, have no data, and name the same nodes. | It bootstraps a cluster. |
 //! | empty | No node has data, and some nodes do not answer. | It waits, and names these nodes. |
@@ -26,7 +27,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kv_protocol::command::since::WITNESSES_SINCE;
+use kv_protocol::command::since::release_refusal;
 use raft_core::core::{EntryId, FORCED_TERM_GAP, Member, Membership, NodeId, PROTOCOL, Standing, Term};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -128,6 +129,9 @@ fn without_data(facts: Facts<'_>) -> Step {
 /// No node with data answers. One node alone makes the list, so that there is one cluster.
 fn found(facts: Facts<'_>) -> Step {
     let Facts { conf, own, .. } = facts;
+    if let Some(reason) = outdated(facts, |id| conf.nodes.contains_key(&id)) {
+        return Step::Wait(reason);
+    }
     if conf.joins {
         return Step::Wait("this node waits for a cluster that it can join".to_owned());
     }
@@ -191,18 +195,20 @@ fn found(facts: Facts<'_>) -> Step {
     }
 }
 
-/// The members of a new cluster, and its number.
+/// The members of a new cluster, and its number. A founder that is missing gets the lowest version
+/// of the others, so the cluster serves every command without it. It cannot join with an older one.
 fn founders(facts: Facts<'_>, empty: &[&NodeInfo]) -> Membership {
-    // The leader records a witness later if an older founder could not read the list.
     let all = || empty.iter().chain([&facts.own]);
-    let marks_witnesses = all().all(|node| node.application >= WITNESSES_SINCE)
-        && all().filter(|node| !node.is_witness).count() >= witnesses::MIN_DATA_VOTERS
+    let lowest = all().fold(facts.own.application, |lowest, node| lowest.min(node.application));
+    // The leader records a witness later if a founder is missing.
+    let marks_witnesses = all().filter(|node| !node.is_witness).count() >= witnesses::MIN_DATA_VOTERS
         && all().count() == facts.conf.nodes.len();
     let founder = |id: &NodeId| {
         let mut member = Member::new(*id).with(Standing::Voter);
+        member.protocol = PROTOCOL;
+        member.application = lowest;
         if let Some(node) = all().find(|node| node.id == *id) {
             member.incarnation = node.incarnation;
-            member.protocol = PROTOCOL;
             member.application = node.application;
             member.witness = node.is_witness && marks_witnesses;
         }
@@ -226,15 +232,14 @@ fn rejoin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, cluster: u64) -> 
             silence(facts, &silent)
         ));
     }
-    // Without a leader, a node of version 0.2 says only of itself whether it votes.
-    let votes = |peer: Peer<'_>| {
-        peer.data.members.quorum().contains(peer.node.id) || peer.data.last != EntryId::default()
-    };
     let may_force =
         own.holds == Holds::Nothing && occasion(facts, peers, newest).is_some_and(|it| facts.conf.forces(it));
     let is_lossless = stand_in(facts, peers, newest, false).is_some();
-    let stand_in = match is_majority(&newest.members, |id| holder(peers, newest, id).is_some_and(votes)) {
+    let stand_in = match is_majority(&newest.members, |id| holder(peers, newest, id).is_some()) {
         true => None,
+        false if let Some(reason) = outdated(facts, |id| newest.members.get(id).is_some()) => {
+            return Step::Wait(reason);
+        }
         false => match stand_in(facts, peers, newest, may_force) {
             Some(stand_in) => Some(stand_in),
             None => {
@@ -256,11 +261,7 @@ fn rejoin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, cluster: u64) -> 
         None if silent.is_empty() => highest,
         None => highest + UNKNOWN_TERMS,
     };
-    // Version 0.1 names neither an incarnation nor its founders, for which the conf file stands in.
-    let known = peers
-        .iter()
-        .filter(|peer| !peer.data.founders.is_empty())
-        .max_by_key(|peer| peer.node.incarnation != 0);
+    let known = peers.iter().rfind(|peer| !peer.data.founders.is_empty());
     let founders = known.map_or_else(|| Membership::new(cluster, []), |peer| peer.data.founders.clone());
     Step::Join(Loss { term, founders, stand_in, is_forced })
 }
@@ -352,8 +353,11 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
     let newest = newest(peers.iter().map(|peer| peer.data).chain([data])).unwrap_or(data);
     let newest = &Round { own, data, peers: &peers }.without_void_claims(newest);
     let has_leader = data.leader.is_some() || peers.iter().any(|peer| peer.data.leader.is_some());
-    let problem =
-        (!has_leader && facts.waited >= PEER_TIMEOUT).then(|| deadlock(facts, &peers, newest)).flatten();
+    // The data of a refused member is not lost, so no recovery is advised beside it.
+    let refused = outdated(facts, |id| newest.members.get(id).is_some());
+    let problem = (!has_leader && refused.is_none() && facts.waited >= PEER_TIMEOUT)
+        .then(|| deadlock(facts, &peers, newest))
+        .flatten();
 
     // A leader must transfer its leadership before its directory can be recorded. One of an
     // upgraded cluster may have been elected while any directory counted.
@@ -398,6 +402,7 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
     };
     let absent: Vec<NodeId> = ids(&newest.members).into_iter().filter(|id| !is_there(id)).collect();
     let note = match problem {
+        _ if let Some(reason) = refused => reason,
         _ if newest.members.is_empty() && !has_leader && facts.waited >= PEER_TIMEOUT => format!(
             "it has not received the members yet, and none of them answers. Start them. If all their directories are lost \
              for good, {START_EMPTY}"
@@ -412,7 +417,7 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
     let is_unrecorded = data.members.get(own.id).is_some_and(|listed| !is_recorded(listed, own.incarnation));
     let upkeep = match data.leader {
         Some(leader) if leader == own.id => upkeep(facts, data, &peers),
-        Some(leader) if is_unrecorded && twin(facts, &peers, newest).is_none() => Upkeep::Request(leader),
+        Some(_) if is_unrecorded => Upkeep::Later,
         _ => Upkeep::Done,
     };
     let is_settled = data.leader.is_some()
@@ -480,6 +485,12 @@ fn twin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Option<String> {
         "node {} of this cluster runs at {}. Stop one of the two, or give this one another id",
         twin.node.id, twin.answer.address
     ))
+}
+
+/// Says what to do if some of the nodes for which `matters` is true are refused for their release.
+fn outdated(facts: Facts<'_>, matters: impl Fn(NodeId) -> bool) -> Option<String> {
+    let nodes: Vec<NodeId> = facts.outdated.iter().copied().filter(|id| matters(*id)).collect();
+    (!nodes.is_empty()).then(|| release_refusal(&format!("node {}", numbers(nodes))))
 }
 
 /// The other voters that have not answered.

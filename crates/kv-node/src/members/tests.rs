@@ -3,11 +3,13 @@
 
 use std::time::Duration;
 
-use kv_protocol::command::since::DIRECTORIES_SINCE;
+use kv_protocol::command::since::{APPLICATION_VERSION, OLDEST_VERSION};
 use raft_core::core::{EntryId, FORCED_TERM_GAP, Member, Membership, NodeId, Standing};
 
 use super::claims::Round;
-use super::facts::{Answer, Conf, Data, Facts, Holds, NodeInfo, Reply, StandIn, successor};
+use super::facts::{
+    Answer, Conf, Data, Facts, Holds, NodeInfo, Reply, StandIn, TRUE_INCARNATIONS, successor,
+};
 use super::gate::Votes;
 use super::occasion::Occasion;
 use super::precondition::{objection, objection_to_start};
@@ -21,6 +23,7 @@ struct Case {
     conf: Conf,
     own: NodeInfo,
     answers: Vec<Answer>,
+    outdated: Vec<NodeId>,
     is_called: bool,
     uptime: Duration,
 }
@@ -36,7 +39,7 @@ fn member(id: u64, voters: &[u64]) -> NodeInfo {
     let listed = |id: &u64| {
         let mut member = Member::new(NodeId(*id)).with(Standing::Voter);
         member.incarnation = id + 1;
-        member.application = DIRECTORIES_SINCE;
+        member.application = TRUE_INCARNATIONS;
         member
     };
     let members = Membership::new(CLUSTER, voters.iter().map(listed));
@@ -67,7 +70,7 @@ fn case(own: NodeInfo, others: impl IntoIterator<Item = NodeInfo>) -> Case {
     };
     let conf = Conf { nodes, ..Conf::default() };
     let answers = others.into_iter().map(answer).collect();
-    Case { conf, own, answers, is_called: false, uptime: PEER_TIMEOUT }
+    Case { conf, own, answers, outdated: Vec::new(), is_called: false, uptime: PEER_TIMEOUT }
 }
 
 impl Case {
@@ -77,11 +80,12 @@ impl Case {
     }
 
     fn step(&self) -> Step {
-        let Case { conf, own, answers, is_called, uptime } = self;
+        let Case { conf, own, answers, outdated, is_called, uptime } = self;
         decide(Facts {
             conf,
             own,
             answers,
+            outdated,
             is_called: *is_called,
             waited: *uptime,
             uptime: *uptime,
@@ -125,6 +129,37 @@ fn where_no_node_has_data_a_node_founds_a_cluster_only_with_all_others() {
     };
     flagged(7).says("Wait", "=bootstrap-0000000000000065");
     flagged(0x65).says("Found", "");
+}
+
+#[test]
+fn a_missing_founder_gets_the_lowest_version_of_the_others() {
+    for other in [OLDEST_VERSION, APPLICATION_VERSION] {
+        let own = NodeInfo { application: APPLICATION_VERSION, ..empty(0) };
+        let forced =
+            case(own, [NodeInfo { application: other, ..empty(1) }]).with(|it| it.conf.is_forced = true);
+        let Step::Found(members) = forced.step() else { panic!("{:?}", forced.step()) };
+        let versions = Vec::from_iter(members.members().iter().map(|member| member.application));
+        assert_eq!(versions, [APPLICATION_VERSION, other, other]);
+    }
+}
+
+#[test]
+fn beside_a_refused_release_a_node_names_it_and_neither_forces_a_vote_nor_advises_a_recovery() {
+    let beside = |case: Case, nodes: &[u64]| {
+        case.with(|it| {
+            it.conf.is_forced = true;
+            it.outdated = nodes.iter().copied().map(NodeId).collect();
+        })
+    };
+    let node = |id| member(id, &[0, 1, 2]);
+    let refusal = "node 2 runs a release before 0.6.0";
+    beside(case(empty(0), [empty(1)]), &[2]).says("Wait", refusal);
+    beside(case(empty(0), [node(1)]), &[2]).says("Wait", refusal);
+    beside(case(led(node(0)), [led(node(1))]), &[2]).says("Serve", refusal);
+    let alone = beside(case(node(0), []), &[1, 2]);
+    alone.says("Serve", "node 1, 2 runs a release before 0.6.0");
+    assert!(!format!("{:?}", alone.step()).contains("recover"));
+    beside(case(led(node(0)), [1, 2].map(|id| led(node(id)))), &[7]).says("Serve", "is_settled: true");
 }
 
 #[test]
@@ -183,8 +218,8 @@ fn a_directory_that_is_not_listed_gives_no_vote_once_the_list_is_true() {
         let node = |id| changed(member(id, &[0, 1, 2]), set);
         case(NodeInfo { incarnation: 50, ..node(0) }, [node(1), node(2)])
     };
-    with_version(DIRECTORIES_SINCE).says("Replace", "votes after that");
-    with_version(DIRECTORIES_SINCE - 1).says("Serve", "votes: From");
+    with_version(TRUE_INCARNATIONS).says("Replace", "votes after that");
+    with_version(TRUE_INCARNATIONS - 1).says("Serve", "votes: From");
 }
 
 #[test]

@@ -7,8 +7,7 @@
 
 use std::time::Duration;
 
-use kv_protocol::command::FIRST_APPLICATION_VERSION;
-use kv_protocol::command::since::{DIRECTORIES_SINCE, WITNESSES_SINCE, lowest_version};
+use kv_protocol::command::since::lowest_version;
 use raft_core::core::{FORCED_TERM_GAP, Member, Membership, NodeId, Standing};
 
 use super::facts::{Data, Facts, NodeInfo, Peer, is_majority, is_recorded, recorded_address};
@@ -32,9 +31,6 @@ pub(super) enum Upkeep {
     Record(Membership, String),
     /// The leader is a stand-in. Another voter must lead to record its directory.
     TransferLeadership(NodeId),
-    /// This node does not lead, and asks the leader to record its directory. One of version 0.2
-    /// does not notice by itself.
-    Request(NodeId),
 }
 
 /// Decides for a leader. `peers` are those of its cluster.
@@ -50,7 +46,7 @@ pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkee
         zones(facts, data, peers),
     ];
     let rank = |step: &Upkeep| match step {
-        Upkeep::Record(..) | Upkeep::TransferLeadership(_) | Upkeep::Request(_) => 0,
+        Upkeep::Record(..) | Upkeep::TransferLeadership(_) => 0,
         Upkeep::Later => 1,
         Upkeep::Done => 2,
     };
@@ -81,8 +77,7 @@ fn witnesses(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
         let mut next = data.members.clone();
         next.set(member);
         // The node ends by itself if it must not be a witness.
-        let is_allowed = lowest_version(&next) >= WITNESSES_SINCE && !lacks_data_voters(&next);
-        if is_allowed || !node.is_witness {
+        if !lacks_data_voters(&next) || !node.is_witness {
             return Upkeep::Record(next, text);
         }
         step = Upkeep::Later;
@@ -126,7 +121,7 @@ fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
         let keeps_majority = is_majority(&next, |id| {
             node(id).is_some_and(|it| data.counts(it) && it.can_vote() && !may_be_overruled(it))
         });
-        let is_too_old = new.application.max(FIRST_APPLICATION_VERSION) < lowest_version(members);
+        let is_too_old = new.application < lowest_version(members);
         if is_too_old || !keeps_majority || member.votes() && is_promoting {
             continue;
         }
@@ -163,7 +158,6 @@ fn addresses(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
         };
         node.addresses.first().filter(|address| is_reached && *address != recorded)?;
         let mut moved = member.clone();
-        // Before version 0.3 a node names its peer port only.
         moved
             .addresses
             .splice(..node.addresses.len().min(moved.addresses.len()), node.addresses.iter().cloned());
@@ -189,7 +183,7 @@ fn upgrade(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
     let is_listed =
         |node: &NodeInfo| members.get(node.id).is_some_and(|it| is_recorded(it, node.incarnation));
     let whole = |id| node(id).filter(|it| is_listed(it) && it.data().is_some_and(|data| data.remembers));
-    let lowest = lowest_version(members);
+    let lowest = members.application();
     let version =
         |member: &Member| whole(member.id).map_or(member.application, |it: &NodeInfo| it.application);
     let have_risen = members.members().iter().all(|member| version(member) > lowest);
@@ -207,11 +201,8 @@ fn upgrade(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
     let next = Membership::new(cluster, members.members().iter().map(complete));
     let is_incomplete =
         lowest < own.application || members.members().iter().any(|member| member.incarnation == 0);
-    // Version 0.1 names no incarnation, and cannot change members.
-    let can_change = members
-        .members()
-        .iter()
-        .all(|member| member.protocol > 0 || node(member.id).is_some_and(|it| it.incarnation != 0));
+    // A list of 0.1.0 records no protocol. Raft changes it only when each member has named one.
+    let can_change = members.members().iter().all(|member| member.protocol > 0 || node(member.id).is_some());
     match next == *members {
         true if !is_incomplete => Upkeep::Done,
         false if can_change && facts.uptime >= SETTLING => {
@@ -225,14 +216,10 @@ fn upgrade(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
     }
 }
 
-/// Records the zone that each member names, and the priority that follows from it. Members before
-/// version 0.3 would drop the zones.
+/// Records the zone that each member names, and the priority that follows from it.
 fn zones(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
     let own = facts.own;
     let mut next = data.members.clone();
-    if lowest_version(&next) < DIRECTORIES_SINCE {
-        return Upkeep::Done;
-    }
     for mut member in data.members.members().iter().cloned() {
         let node =
             if member.id == own.id { Some(own) } else { process(data, peers, member.id).map(|it| it.node) };

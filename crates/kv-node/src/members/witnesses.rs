@@ -4,10 +4,9 @@
 //! the list of members. A witness that is not recorded yet is safe: to the others it is a node that
 //! loads. So these rules only keep an operator from building a cluster that cannot serve.
 
-use kv_protocol::command::since::WITNESSES_SINCE;
 use raft_core::core::{Member, Membership, NodeId};
 
-use super::facts::{Facts, NodeInfo};
+use super::facts::Facts;
 
 /// With fewer data voters, the loss of one machine would stop a cluster that has a witness.
 pub(super) const MIN_DATA_VOTERS: usize = 2;
@@ -41,18 +40,6 @@ pub(super) fn objection(facts: Facts<'_>, newest: Option<&Membership>) -> Option
     let listed = newest.and_then(|members| members.get(id));
     if !facts.own.is_witness || listed.is_some_and(|member| member.witness) {
         return None;
-    }
-    let is_member = |node: &NodeInfo| match newest {
-        Some(members) => members.get(node.id).is_some(),
-        None => facts.conf.nodes.contains_key(&node.id),
-    };
-    let mut others = facts.others().filter(|(answer, node)| answer.is_expected && is_member(node));
-    if let Some((_, older)) = others.find(|(_, node)| node.application < WITNESSES_SINCE) {
-        return Some(format!(
-            "this node cannot be a witness, because node {} runs a release before 0.6.0. Upgrade all members first, or \
-             remove node{id}witness",
-            older.id
-        ));
     }
     let next = with_witness(newest.filter(|_| listed.is_some_and(will_vote))?, id);
     lacks_data_voters(&next).then(|| {

@@ -2,32 +2,13 @@
 
 use std::time::Instant;
 
-use fiber_rpc::{CallError, Channel, Code};
+use fiber_rpc::{CallError, Channel};
 use fiber_runtime::FiberBuilder;
 use fiber_runtime::sync::channel;
 use raft_core::core::{Membership, NodeId};
 use raft_core::replica::RpcTransport;
 
-/// What came of the question to one member.
-pub enum Heard<T> {
-    Answer(T),
-    /// Its release does not know the question.
-    Older,
-    /// It did not answer in time, or refused.
-    Nothing,
-}
-
-impl<T> Heard<T> {
-    pub fn of(result: Result<T, CallError>) -> Heard<T> {
-        match result {
-            Ok(answer) => Heard::Answer(answer),
-            Err(CallError::Remote(status)) if status.code() == Code::UnknownService => Heard::Older,
-            Err(_) => Heard::Nothing,
-        }
-    }
-}
-
-/// Calls `ask` for each of the other `members`, on fibers of their own. Returns the results as
+/// Calls `ask` for each of the other `members`, on fibers of their own. Returns the answers as
 /// they come, until `deadline`. The caller may stop early.
 pub fn broadcast<T: Send + 'static, F>(
     transport: &RpcTransport,
@@ -35,7 +16,7 @@ pub fn broadcast<T: Send + 'static, F>(
     members: &Membership,
     deadline: Instant,
     ask: F,
-) -> impl Iterator<Item = (NodeId, Heard<T>)> + use<T, F>
+) -> impl Iterator<Item = (NodeId, T)> + use<T, F>
 where
     F: Fn(Channel) -> Result<T, CallError> + Clone + Send + 'static,
 {
@@ -48,9 +29,10 @@ where
         let ask = ask.clone();
         let sender = sender.clone();
         let ask = move || {
-            let heard = Heard::of(ask(channel));
-            // The caller may have heard enough.
-            let _ = sender.try_send((id, heard));
+            if let Ok(answer) = ask(channel) {
+                // The caller may have heard enough.
+                let _ = sender.try_send((id, answer));
+            }
         };
         FiberBuilder::new().name("survey").spawn(ask).detach();
     }

@@ -1,4 +1,5 @@
-//! `Peers`: the connections to other nodes. Each begins with the proof of the cluster secret.
+//! `Peers`: the connections to other nodes. Each begins with the proof of the cluster secret, and
+//! with the check of the other node's [release](super::release).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use fiber_rpc::diagnostics::Diagnostics;
 use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::metrics::CallMetrics;
-use fiber_rpc::{Caller, Channel, ChannelConfig, Pool, PoolConfig, Target};
+use fiber_rpc::{Caller, Channel, ChannelConfig, Login, Pool, PoolConfig, Target};
 use kv_client::Credentials;
 use kv_config::{ClusterSecret, Config, NodeTls, Settings};
 use kv_process::runtime::HOME;
@@ -16,6 +17,7 @@ use raft_core::core::NodeId;
 use raft_core::replica::RpcTransport;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::release::ReleaseCheck;
 use crate::traces::Traces;
 
 /// How long the nodes of a shard may take to describe it.
@@ -27,7 +29,7 @@ pub type Counted = Intercepted<Channel, CallMetrics>;
 pub struct Peers {
     id: NodeId,
     channels: ChannelConfig,
-    secret: ClusterSecret,
+    releases: Arc<ReleaseCheck>,
     /// The connections of Raft.
     transport: Arc<RpcTransport>,
     /// All other connections.
@@ -40,20 +42,23 @@ pub struct Peers {
 impl Peers {
     pub fn new(
         id: NodeId,
+        application: u16,
         config: &Config,
         tls: Option<&NodeTls>,
         secret: ClusterSecret,
         traces: Option<Traces>,
     ) -> Arc<Peers> {
         let channels = channel_config(&config.settings, tls);
-        let login = Credentials::Secret(secret.clone()).into_login(Some(id.0));
+        let proof = Credentials::Secret(secret).into_login(Some(id.0));
+        let releases = Arc::new(ReleaseCheck::new(id, &config.settings.cluster, application, proof));
+        let login = Some(Arc::clone(&releases) as Arc<dyn Login>);
         let pool = Pool::new(PoolConfig { channel: channels.clone(), ..PoolConfig::default() })
             .with_login(login.clone());
         let cluster = xxh3_64(config.settings.cluster.as_bytes());
         let transport = Arc::new(RpcTransport::with_login(cluster, &BTreeMap::new(), &channels, login));
         let calls = CallMetrics::new();
         let diagnostics = Diagnostics::new().pool("forward", &pool).calls(&calls);
-        Arc::new(Peers { id, channels, secret, transport, pool, calls, diagnostics, traces })
+        Arc::new(Peers { id, channels, releases, transport, pool, calls, diagnostics, traces })
     }
 
     /// Gives Raft the addresses of the configuration file.
@@ -73,6 +78,11 @@ impl Peers {
 
     pub fn transport(&self) -> &Arc<RpcTransport> {
         &self.transport
+    }
+
+    /// The check that refuses the nodes of old releases.
+    pub fn releases(&self) -> &Arc<ReleaseCheck> {
+        &self.releases
     }
 
     /// What `/metrics` and `rpcctl` show of the calls between the nodes.
@@ -125,7 +135,7 @@ impl Peers {
     /// Returns a pool whose connections nothing else uses.
     pub(crate) fn private_pool(&self) -> Pool {
         Pool::new(PoolConfig { channel: self.channels.clone(), ..PoolConfig::default() })
-            .with_login(Credentials::Secret(self.secret.clone()).into_login(Some(self.id.0)))
+            .with_login(Some(Arc::clone(&self.releases) as Arc<dyn Login>))
     }
 }
 

@@ -13,14 +13,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fiber_rpc::{CallError, Code};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_config::Config;
 use kv_process::metrics::Text;
 use kv_process::metrics::text::labels;
 use kv_process::runtime::spawn_for;
-use kv_protocol::command::{Health, MemberHealth, NodeStatus};
+use kv_protocol::command::{Health, MemberHealth};
 use kv_protocol::wire::ask_health;
 use kv_protocol::wire::proto::MemberEntry;
 use raft_core::core::{NodeId, PeerStatus, Role};
@@ -301,31 +300,7 @@ impl FailureDetector {
         let asked =
             self.members.leader_now(leader).or_else(|| self.members.proxy().map(|target| target.to))?;
         let channel = self.peers.counted_to(&self.members.target(asked)?);
-        match ask_health(channel, self.group.call_deadline(PERIOD)) {
-            Ok(health) => Some(health.members),
-            // Before 0.3.0 a leader does not report. The members say whether they follow one.
-            Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
-                let member = |status: &NodeStatus| {
-                    let mut member = MemberHealth::down(status.id);
-                    member.is_up = status.leader_id.is_some();
-                    member.match_index = status.last_log_index;
-                    member
-                };
-                let own = NodeStatus {
-                    id: self.group.id().0,
-                    leader_id: self.members.known_leader().map(|id| id.0),
-                    last_log_index: self.group.replica.get().map_or(0, |it| it.status().last_log_index),
-                    ..NodeStatus::default()
-                };
-                let members: Vec<MemberHealth> = [own.into()]
-                    .iter()
-                    .chain(&self.members.statuses_of_others())
-                    .map(|it| member(it))
-                    .collect();
-                members.iter().any(|member| member.id == asked.0 && member.is_up).then_some(members)
-            }
-            Err(_) => None,
-        }
+        Some(ask_health(channel, self.group.call_deadline(PERIOD)).ok()?.members)
     }
 
     /// Keeps the observations up to date. Returns when the node stops.

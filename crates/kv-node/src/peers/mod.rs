@@ -8,5 +8,6 @@ pub mod health;
 pub mod introduction;
 pub(crate) mod lag;
 pub mod owners;
+pub mod release;
 pub mod ticks;
 pub mod view;

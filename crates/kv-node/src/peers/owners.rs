@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use fiber_rpc::{CallError, Channel, Code};
+use fiber_rpc::{CallError, Channel};
 use kv_protocol::slots::{self, Breach, Map, Ownership, Rank, ShardId, Witness};
 use kv_protocol::wire::proto::{KvOwnersClient, ShardsRequest};
-use kv_protocol::wire::shards::{self, read};
+use kv_protocol::wire::shards::read;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -35,7 +35,8 @@ pub struct Testimony {
     /// `None` if it is no shard.
     pub own: Option<Ownership>,
     pub(crate) rank: Rank,
-    pub is_upgraded: bool,
+    /// Always true. A node of 0.6.0 repairs no shard without it.
+    pub(crate) is_upgraded: bool,
     pub(crate) name: String,
     /// Its own peer port, if it leads.
     pub leader: Option<String>,
@@ -50,33 +51,12 @@ pub struct Testimony {
 impl Testimony {
     /// `None` unless it is that of a shard's leader.
     pub fn into_witness(self) -> Option<Witness> {
-        let Testimony { own, rank, is_upgraded, name, leader, nodes, .. } = self;
-        Some(Witness { own: own?, rank, is_upgraded, name, leader: leader?, nodes })
+        let Testimony { own, rank, name, leader, nodes, .. } = self;
+        Some(Witness { own: own?, rank, name, leader: leader?, nodes })
     }
 }
 
 pub fn inquire(channel: Channel, inquiry: &Inquiry, deadline: Instant) -> Result<Testimony, CallError> {
     let request = ShardsRequest { json: slots::encode(inquiry), dry_run: false };
-    match KvOwnersClient::new(channel.clone()).inquire(&request, deadline) {
-        Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
-            of_older(channel, deadline)
-        }
-        response => read(response?),
-    }
-}
-
-/// Asks a node of 0.3.0.
-fn of_older(channel: Channel, deadline: Instant) -> Result<Testimony, CallError> {
-    let description = shards::describe(channel.clone(), deadline)?;
-    let leads = description.leader == Some(description.node);
-    let map = if leads { shards::map(channel, deadline)? } else { None };
-    Ok(Testimony {
-        rank: map.as_ref().map(Map::rank).unwrap_or_default(),
-        leader: description.leader_address().filter(|_| leads).map(str::to_owned),
-        nodes: description.addresses(),
-        own: description.ownership,
-        name: description.name,
-        map,
-        ..Testimony::default()
-    })
+    read(KvOwnersClient::new(channel).inquire(&request, deadline)?)
 }

@@ -10,7 +10,6 @@ use fiber_runtime::time;
 use kv_process::background::Job;
 use kv_process::runtime::at_once;
 use kv_protocol::command::Reply;
-use kv_protocol::command::since::REPAIRS_SINCE;
 use kv_protocol::slots::{
     self, Decision, FIRST_SHARD, Map, Move, Ownership, Phase, Routes, ShardId, Standing, Step, Task,
 };
@@ -195,9 +194,6 @@ impl Shards {
 
     /// Has the source abort a move without its target. `None` if it is frozen or does not answer.
     fn withdraw(&self, open: &Move) -> Option<Decision> {
-        if !self.group.versions.all_understand(REPAIRS_SINCE) {
-            return None;
-        }
         self.step(open.from, &Step::Withdraw(open.clone())).ok()?;
         let record = |map: &mut Map| {
             map.withdraw(open);

@@ -24,7 +24,7 @@ use kv_values::tunable::Tunable;
 
 use super::mirror::Mirror;
 use super::outbox::{Outbox, Purpose, TOO_BUSY, step_with};
-use super::{ShardTask, Shards, is_unknown};
+use super::{ShardTask, Shards};
 
 /// The number of rounds after which a move is aborted if many changes remain.
 const MAX_ROUNDS: usize = 32;
@@ -107,10 +107,7 @@ impl Shards {
         if decision != Decision::Aborted {
             let handover = Step::Handover { number: open.number, time: target.handover };
             let both = [&handover, &end].map(|step| step_with(step, Bytes::new()));
-            match self.call_all(open.from, &both, self.deadline()) {
-                Err(problem) if is_unknown(&problem) => {}
-                result => return result.map(|_| decision),
-            }
+            return self.call_all(open.from, &both, self.deadline()).map(|_| decision);
         }
         self.step(open.from, &end).map(|_| decision)
     }

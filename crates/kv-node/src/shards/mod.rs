@@ -257,11 +257,6 @@ fn words(effects: Bytes) -> impl Iterator<Item = Bytes> {
         .map(move |at| effects.slice(at..effects.len().min(at + WORD_BYTES)))
 }
 
-/// Whether a node of 0.3.0 has refused a command or a step that it does not know.
-fn is_unknown(problem: &str) -> bool {
-    problem.contains("unknown command") || problem.contains("unknown variant")
-}
-
 fn unexpected(reply: &Reply) -> String {
     format!("a shard has given an unexpected reply of {} bytes", reply.bytes())
 }

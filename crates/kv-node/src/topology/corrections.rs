@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_config::Config;
 use kv_protocol::command::{Origin, Program, ReadMode, Reply, random};
 use kv_protocol::slots::{self, Correction, Map, Ownership, ShardId};
 use kv_protocol::wire::requests::Options;
@@ -18,25 +17,14 @@ use crate::shards::{Shards, command, copy_between, record, word};
 const COMMAND_TIME: Duration = Duration::from_secs(3);
 
 pub struct Corrector {
-    config: Arc<Config>,
     peers: Arc<Peers>,
     group: Arc<Group>,
     shards: Arc<Shards>,
 }
 
 impl Corrector {
-    pub fn new(
-        config: &Arc<Config>,
-        peers: &Arc<Peers>,
-        group: &Arc<Group>,
-        shards: &Arc<Shards>,
-    ) -> Arc<Corrector> {
-        Arc::new(Corrector {
-            config: Arc::clone(config),
-            peers: Arc::clone(peers),
-            group: Arc::clone(group),
-            shards: Arc::clone(shards),
-        })
+    pub fn new(peers: &Arc<Peers>, group: &Arc<Group>, shards: &Arc<Shards>) -> Arc<Corrector> {
+        Arc::new(Corrector { peers: Arc::clone(peers), group: Arc::clone(group), shards: Arc::clone(shards) })
     }
 
     pub fn relocate(&self, id: ShardId, addresses: &[String]) -> Result<(), String> {
@@ -90,7 +78,6 @@ impl Corrector {
             no_forward: false,
             read_mode: ReadMode::Configured,
             reply_bytes: usize::MAX,
-            frame_bytes: self.config.settings.max_frame_bytes,
             deadline: self.group.call_deadline(COMMAND_TIME),
         };
         let answers =

@@ -11,7 +11,6 @@ use fiber_runtime::time;
 use kv_config::Config;
 use kv_process::runtime::{at_once, spawn_for};
 use kv_process::sorting::SharedSort as _;
-use kv_protocol::command::since::REPAIRS_SINCE;
 use kv_protocol::command::{ReadMode, random};
 use kv_protocol::slots::{
     Breach, BreachKind, Correction, FIRST_SHARD, Map, Ownership, PERMIT_TIME, Permit, Routes, ShardId, Slots,
@@ -127,7 +126,7 @@ impl Inquiries {
         Testimony {
             own: routes.as_ref().map(|it| Ownership::clone(&it.own)),
             rank: routes.as_ref().map(|it| it.map.rank()).unwrap_or_default(),
-            is_upgraded: self.group.versions.all_understand(REPAIRS_SINCE),
+            is_upgraded: true,
             name: self.config.settings.cluster.clone(),
             leader,
             nodes: self

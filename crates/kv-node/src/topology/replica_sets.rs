@@ -169,7 +169,7 @@ impl Topology {
         !known.is_down() && known.former.is_none_or(|it| it.term <= recorded.term)
     }
 
-    /// Whether shard 0 has a leader that records replica sets, which one of 0.3.0 does not.
+    /// Whether shard 0 has a leader that has recorded its own replica set.
     /// It does not wait, so the answer may be right only at the next call.
     fn is_map_kept(&self, routes: &Routes) -> bool {
         if routes.own.shard != FIRST_SHARD {

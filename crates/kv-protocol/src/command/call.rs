@@ -11,9 +11,8 @@ pub const DATABASES: u8 = 16;
 /// Most commands in one transaction.
 pub const MAX_CALLS: usize = 1 << 20;
 
-/// Most commands in a transaction that members before version 5 of the application read. Also the
-/// most in a [`Choice`](super::Choice).
-pub const MAX_SHORT_CALLS: usize = 64 << 10;
+/// Most commands in a [`Choice`](super::Choice).
+pub(super) const MAX_CHOICE_CALLS: usize = 64 << 10;
 
 /// Most words of one command.
 pub(super) const MAX_WORDS: usize = 1 << 20;

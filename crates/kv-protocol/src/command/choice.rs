@@ -13,7 +13,7 @@
 
 use bytes::Bytes;
 
-use super::call::{Call, MAX_SHORT_CALLS, check_calls, take_database};
+use super::call::{Call, MAX_CHOICE_CALLS, check_calls, take_database};
 use super::codec::{DecodeError, Reader, put_bytes, put_signed, put_varint};
 use super::limits::{CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
@@ -195,7 +195,7 @@ impl Choice {
         if self.compares.iter().any(|compare| compare.value_bytes() > limits.value_bytes) {
             return Err(CommandError::ValueTooLarge);
         }
-        if self.calls.len() > MAX_SHORT_CALLS {
+        if self.calls.len() > MAX_CHOICE_CALLS {
             return Err(CommandError::CommandTooLarge);
         }
         check_calls(&self.calls, self.payload_bytes(), limits)
@@ -211,7 +211,7 @@ impl Choice {
 
     pub(super) fn take(reader: &mut Reader) -> Result<Choice, DecodeError> {
         let compares = reader.list(MAX_COMPARES, Compare::take)?;
-        let calls = reader.list(MAX_SHORT_CALLS, Call::take)?;
+        let calls = reader.list(MAX_CHOICE_CALLS, Call::take)?;
         let value = reader.varint()?;
         match usize::try_from(value) {
             Ok(first) if first <= calls.len() => Ok(Choice { compares: compares.into(), calls, first }),

@@ -87,5 +87,5 @@ pub use health::{Health, MemberHealth};
 pub use origin::Origin;
 pub use program::{Call, Program, Reply, Watched};
 pub use read::{KeyPage, Read, ReadMode, ReadOutcome, ScanPage};
-pub use since::{APPLICATION_VERSION, FIRST_APPLICATION_VERSION};
+pub use since::APPLICATION_VERSION;
 pub use write::{Command, CommandError, Condition, Limits, Outcome, Session, Write};

@@ -16,7 +16,7 @@ pub struct Origin {
     /// that knows of no shards.
     pub shard: u64,
     /// The batch has the programs of several clients. Those that it does not answer, or answers as
-    /// skipped, are sent again apart. Nodes up to 0.4.0 ignore this field and the next one.
+    /// skipped, are sent again apart.
     pub is_shared: bool,
     /// How long the batch has waited in such a job before.
     pub waited_ms: u32,

@@ -23,7 +23,7 @@
 pub use super::queued::Watched;
 pub use super::reply::Reply;
 
-pub use super::call::{Call, DATABASES, MAX_CALLS, MAX_SHORT_CALLS, is_payload};
+pub use super::call::{Call, DATABASES, MAX_CALLS, is_payload};
 
 use std::sync::Arc;
 
@@ -40,7 +40,6 @@ use super::limits::{CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use super::queued::{Queued, watched_bytes};
 use super::received::Received;
 use super::reply::Types;
-use super::since::CORRECTED_SINCE;
 use super::write::Command;
 
 /// Most programs in one entry of the log.
@@ -97,11 +96,6 @@ pub enum Program {
 }
 
 impl Program {
-    /// The first version of the application that understands programs, and entries of the log that
-    /// carry a time. It stays as it is: a higher one would turn off all commands of version 2 until
-    /// the end of an upgrade.
-    pub const SINCE: u16 = 2;
-
     /// The commands, in order.
     pub fn calls(&self) -> &[Call] {
         match self {
@@ -424,14 +418,6 @@ pub enum Rules {
     /// A transaction that reaches a limit changes nothing. `SCAN` and `RANDOMKEY` find the keys
     /// that the entry has added.
     Corrected,
-}
-
-impl Rules {
-    /// Returns the newest rules that members with this version of the application read.
-    #[doc(hidden)]
-    pub fn of_version(version: u16) -> Rules {
-        if version >= CORRECTED_SINCE { Rules::Corrected } else { Rules::Original }
-    }
 }
 
 /// Programs as one entry of the log, with what the leader decides about them.

@@ -1,6 +1,6 @@
 //! `Reply`: what a command returns, with the types of RESP3, and its binary form.
 //!
-//! Clients of RESP2, clerks and members before 0.3.0 get a reply *flat*: in the types of RESP2.
+//! Clients of RESP2, clerks and old entries get a reply *flat*: in the types of RESP2.
 
 use std::borrow::Cow;
 

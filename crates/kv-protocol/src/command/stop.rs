@@ -36,8 +36,6 @@ pub enum Stop {
     Values,
     /// The function of a command has panicked.
     Panic,
-    /// A member could not read its effects.
-    Version,
     /// It writes, and the store follows a source.
     ReadOnly,
     /// It has a key that this shard does not serve.
@@ -65,7 +63,6 @@ impl Stop {
             Stop::Panic => "internal error in a command, see the log of the node".to_owned(),
             Stop::Redirect(redirect) => redirect.to_string(),
             Stop::Uncounted => "the leader does not know all subscribers yet".to_owned(),
-            Stop::Version => format!("the {what} needs a newer release on all nodes"),
         };
         format!("ERR {cause}. It has changed nothing.")
     }

@@ -13,7 +13,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::BreachKind::{self, Differs, Empty, Fenced, Outdated, Recovered, Silent, Twins};
+use super::BreachKind::{self, Differs, Empty, Fenced, Recovered, Silent, Twins};
 use super::{Breach, Decision, FIRST_SHARD, Map, Move, Ownership, Phase, Rank, ShardId, Slots, Standing};
 
 /// How many move numbers a repair skips. Lost logs may have used some, and may come back.
@@ -25,8 +25,6 @@ pub struct Witness {
     pub own: Ownership,
     /// The rank of the shard's copy of the slot map.
     pub rank: Rank,
-    /// Whether all its members understand corrections.
-    pub is_upgraded: bool,
     /// The key `cluster` of its configuration file.
     pub name: String,
     /// The peer ports of the leader, and of all members.
@@ -225,9 +223,7 @@ impl Facts {
         let missing: Vec<_> =
             self.staying().filter(|id| is_needed(*id) && !chosen.contains_key(id)).collect();
         let undecided = open.filter(|open| chosen.get(&open.to).is_some_and(|it| it.own.may_yet_own(open)));
-        if !auditor.is_upgraded {
-            verdict.note(Outdated, FIRST_SHARD);
-        } else if !missing.is_empty() {
+        if !missing.is_empty() {
             missing.into_iter().for_each(|id| verdict.note(Silent, id));
         } else if let Some(open) = undecided {
             verdict.actions.push(Action::Decide(chosen[&open.to], open.clone()));
@@ -285,8 +281,7 @@ impl Facts {
                 Some(it) if !self.map.recognises(&it.own) => {}
                 Some(it) if !shard.nodes.contains(&it.leader) => verdict.actions.push(Action::Relocate(it)),
                 _ if shard.repair.as_ref().is_none_or(|repair| repair.number == 0) => {}
-                Some(it) if it.is_upgraded => verdict.actions.push(Action::Align(it)),
-                Some(_) => verdict.note(Outdated, id),
+                Some(it) => verdict.actions.push(Action::Align(it)),
                 None => verdict.note(Silent, id),
             }
         }

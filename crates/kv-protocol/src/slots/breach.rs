@@ -20,7 +20,6 @@ pub enum BreachKind {
     Twins,
     Empty,
     Silent,
-    Outdated,
     Lost,
     Recovered,
     Differs,
@@ -49,9 +48,6 @@ impl Breach {
             ),
             BreachKind::Silent => {
                 format!("a repair waits, because {}. Send such commands to shard 0", silence(shard))
-            }
-            BreachKind::Outdated => {
-                format!("a repair waits until all nodes of shard {shard} run 0.4.0 or later")
             }
             BreachKind::Lost => format!(
                 "shard {shard} has lost the keys of slots {slots}, which are closed: \

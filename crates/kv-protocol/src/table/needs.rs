@@ -2,11 +2,9 @@
 
 use super::flags::{FAST, LUA};
 use super::{AsWords, Signature, find, signatures};
-use crate::command::program::{Call, MAX_SHORT_CALLS, Program};
+use crate::command::program::{Call, Program};
 use crate::command::received::{Checked, Flags};
-use crate::command::since::{
-    CHOICE_SINCE, LONG_TRANSACTIONS_SINCE, USERS_SINCE, WAY_BACK_SINCE, WAY_BACK_STEP,
-};
+use crate::command::since::OLDEST_VERSION;
 
 /// What commands need, whatever the state.
 #[derive(Clone, Copy, Debug, Default)]
@@ -106,23 +104,12 @@ impl Checked {
 impl Program {
     /// The first version of the application that understands this program.
     pub fn since(&self) -> u16 {
-        let form = match self {
-            _ if self.calls().len() > MAX_SHORT_CALLS => LONG_TRANSACTIONS_SINCE,
-            Program::Choice(_) => CHOICE_SINCE,
-            Program::Limited { .. } => USERS_SINCE,
-            Program::Single(_) | Program::Received(_) | Program::Transaction { .. } | Program::Queued(_) => {
-                Program::SINCE
-            }
-        };
-        self.calls().iter().map(|call| since(&&call.words[..])).fold(form, u16::max)
+        self.calls().iter().map(|call| since(&&call.words[..])).fold(OLDEST_VERSION, u16::max)
     }
 }
 
 fn since(words: &impl AsWords) -> u16 {
-    let Some(spec) = find(words) else { return Program::SINCE };
-    if spec.name == "follow" && words.count() > 1 && words.word(1).starts_with(WAY_BACK_STEP) {
-        return WAY_BACK_SINCE;
-    }
+    let Some(spec) = find(words) else { return OLDEST_VERSION };
     let inner = spec.inner(words).and_then(|inner| find(&inner));
     spec.since.max(inner.map_or(0, |inner| inner.since))
 }

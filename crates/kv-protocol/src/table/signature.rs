@@ -5,9 +5,9 @@ use std::ops::Range;
 use super::flags::{FLAG_NAMES, MISSING, OTHER_DATABASE, READONLY, category};
 use super::keys::{KeySpec, Positions};
 use super::{AsWords, Behind, find, signatures};
-use crate::command::Program;
 use crate::command::events::Topic;
 use crate::command::reserved::{RESERVED, RESERVED_DATABASE};
+use crate::command::since::OLDEST_VERSION;
 
 /// One command or subcommand.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct Signature {
     pub can_write: bool,
     /// One bit for each of [`CATEGORIES`](super::flags::CATEGORIES).
     pub categories: u32,
-    /// The first version of the application that has it.
+    /// The first version of the application that has it, and at least [`OLDEST_VERSION`].
     pub since: u16,
     pub key_specs: &'static [KeySpec],
     /// The index of the last channel. The first has the index 1.
@@ -42,7 +42,7 @@ impl Signature {
         flags: 0,
         can_write: false,
         categories: 0,
-        since: Program::SINCE,
+        since: OLDEST_VERSION,
         key_specs: &[],
         channels: None,
         inner: None,

@@ -134,7 +134,6 @@ impl From<Change> for KeyChange {
             Event::Set { key, value, deadline } => {
                 KeyChange { kind: ChangeKind::Set.into(), key, value, deadline, ..change }
             }
-            // Clerks of 0.2.0 do not know it, and skip it.
             Event::Changed { key } => KeyChange { kind: CHANGED, key, ..change },
             Event::Removed { key } => KeyChange { kind: ChangeKind::Removed.into(), key, ..change },
             Event::AllRemoved => KeyChange { kind: ChangeKind::AllRemoved.into(), ..change },

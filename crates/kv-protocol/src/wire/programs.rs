@@ -17,7 +17,7 @@ use crate::command::{Error, Program, ReadMode, Refusal, Reply};
 pub type ProgramAnswer = Result<Reply, Error>;
 
 /// Name of the metadata with which a node asks for replies in the types of RESP3. Other callers
-/// get flat replies, and nodes before 0.3.0 ignore it.
+/// get flat replies.
 pub const TYPED: &str = "typed";
 
 /// Name of the metadata with the `Origin` of a batch. The field `leader` of the last part of the
@@ -25,8 +25,7 @@ pub const TYPED: &str = "typed";
 pub const ORIGIN: &str = "origin";
 
 /// Name of the metadata with the deadline for the start of a batch, in ticks of the receiver. The
-/// index in the field `leader` is then followed by a blank and the present ticks. Nodes up to 0.3.0
-/// ignore it.
+/// index in the field `leader` is then followed by a blank and the present ticks.
 pub const START_BY: &str = "start-by";
 
 /// Why there are no answers.
@@ -82,9 +81,7 @@ pub fn run<C: Caller + Clone>(
     read_mode: ReadMode,
     must_lead: bool,
 ) -> Result<Vec<ProgramAnswer>, RunError> {
-    // Answers come in parts, so no frame limits them.
-    let options =
-        Options { no_forward: must_lead, read_mode, reply_bytes, frame_bytes: usize::MAX, deadline };
+    let options = Options { no_forward: must_lead, read_mode, reply_bytes, deadline };
     let mut parts = send(caller, programs, options)?;
     let mut answers = Vec::new();
     while let Some(part) = parts.recv()? {
@@ -99,7 +96,7 @@ pub fn send<C: Caller + Clone>(
     programs: &[Program],
     options: Options,
 ) -> Result<TypedReceiver<ExecuteResponse>, CallError> {
-    let Options { deadline, reply_bytes, read_mode, no_forward, .. } = options;
+    let Options { deadline, reply_bytes, read_mode, no_forward } = options;
     let request = ExecuteRequest {
         batch: encode_programs(programs),
         no_forward,

@@ -8,26 +8,19 @@
 //!   Kv.Execute            batch ──►   ◄── answers to its first requests, as many as fit
 //!   KvStream.Execute      batch ──►   ◄── part ◄── part ◄── part of the answers
 //! ```
-//!
-//! Servers of the last release know the first form only, and answer the whole batch.
 
 use std::time::Instant;
 
 use bytes::Bytes;
-use fiber_rpc::{CallError, Caller, Code};
+use fiber_rpc::{CallError, Caller};
 use fiber_runtime::time;
 
 use super::TRANSFER;
 use super::proto::{self, ExecuteRequest, KvClient, KvStreamClient};
-use crate::command::{
-    Error, Read, ReadMode, ReadOutcome, Request, Response, decode_answers, encode_requests,
-};
+use crate::command::{Error, ReadMode, Request, Response, decode_answers, encode_requests};
 
 /// The answer to one request.
 pub type Answer = Result<Response, Error>;
-
-/// The size of a reply of one frame without its value.
-const OVERHEAD: usize = 64 << 10;
 
 /// Answers to the first requests of a batch, at least one; the others were not started.
 #[derive(Debug)]
@@ -59,8 +52,6 @@ pub struct Options {
     pub read_mode: ReadMode,
     /// About how many bytes of answers are wanted.
     pub reply_bytes: usize,
-    /// The largest frame that both sides take.
-    pub frame_bytes: usize,
     pub deadline: Instant,
 }
 
@@ -86,14 +77,7 @@ pub fn execute<C: Caller + Clone>(
         }
         // The first answer does not fit into a frame.
     }
-    let answers = match in_parts(caller, batch, options) {
-        Err(ExecuteError::Call(CallError::Remote(status)))
-            if matches!(status.code(), Code::UnknownService | Code::UnknownMethod) =>
-        {
-            from_last_release(caller, &batch[0], options)?
-        }
-        result => result?,
-    };
+    let answers = in_parts(caller, batch, options)?;
     if answers.answers.is_empty() {
         return Err(ExecuteError::BadReply("no answer".to_owned()));
     }
@@ -143,34 +127,6 @@ fn in_parts<C: Caller + Clone>(
         leader = part.leader;
     }
     checked(Bytes::from(answers), leader, batch.len())
-}
-
-/// Has a node of the last release execute a write that returns a value. It would lose a value that
-/// does not fit into its reply, so the length is asked first.
-fn from_last_release<C: Caller + Clone>(
-    caller: &C,
-    request: &Request,
-    options: Options,
-) -> Result<Answers, ExecuteError> {
-    if let Request::Write(command) = request
-        && let Some(key) = command.write.returned_key()
-    {
-        let length = Request::Read(Read::Length { key: key.clone() });
-        let answers = in_one_frame(caller, &[length], options)?;
-        match answers.answers.first() {
-            Some(Ok(Response::Read(ReadOutcome::Length(length))))
-                if *length as usize + OVERHEAD > options.frame_bytes =>
-            {
-                let message = format!(
-                    "the value of {length} bytes exceeds max_frame_bytes, and the leader runs an older release"
-                );
-                return Ok(Answers { answers: vec![Err(Error::Rejected { message })], ..answers });
-            }
-            Some(Ok(_)) => {}
-            _ => return Ok(answers),
-        }
-    }
-    in_one_frame(caller, std::slice::from_ref(request), options)
 }
 
 fn checked(answers: Bytes, leader: String, requests: usize) -> Result<Answers, ExecuteError> {

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::proto::{
-    KvRelayClient, KvShardsClient, NoticesRequest, RelayRequest, RelayResponse, ShardsRequest, ShardsResponse,
+    KvRelayClient, KvShardsClient, RelayRequest, RelayResponse, ShardsRequest, ShardsResponse,
 };
 use crate::command::{Health, Member, NodeStatus};
 use crate::slots::limits::Memory;
@@ -207,19 +207,11 @@ pub fn change(
     )
 }
 
-/// A leader of 0.3.0 sends all its events, and names no cluster.
+/// Asks the leader of a shard for the events that the clients of this node need.
 pub fn fetch_events(
-    caller: impl Caller + Clone,
+    caller: impl Caller,
     request: &RelayRequest,
     deadline: Instant,
 ) -> Result<RelayResponse, CallError> {
-    match KvRelayClient::new(caller.clone()).fetch(request, deadline) {
-        Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
-            let RelayRequest { after, wants_changes, wait_ms, .. } = *request;
-            let all = KvShardsClient::new(caller)
-                .notices(&NoticesRequest { after, wants_changes, wait_ms }, deadline)?;
-            Ok(RelayResponse { notices: all.notices, until: all.until, ..RelayResponse::default() })
-        }
-        answer => answer,
-    }
+    KvRelayClient::new(caller).fetch(request, deadline)
 }

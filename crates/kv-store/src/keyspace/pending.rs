@@ -385,10 +385,6 @@ impl Pending {
         self.open.changes(self.entry.changes..self.open.changes.len())
     }
 
-    pub(super) fn entry_notes(&self) -> &[Note] {
-        &self.open.notes[self.entry.notes..]
-    }
-
     pub(super) fn entry_empties_any(&self) -> bool {
         self.entry.emptied != 0
     }

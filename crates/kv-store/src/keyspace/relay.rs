@@ -48,7 +48,7 @@ pub struct Question {
     /// The last entry that it has the events of.
     pub after: u64,
     pub wants_changes: bool,
-    /// The first request ID of its blocked clients, which names it. 0 from a node of 0.3.0.
+    /// The first request ID of its blocked clients, which names it.
     pub reader: u64,
     /// The update for its [`Filter`].
     pub interest: Bytes,

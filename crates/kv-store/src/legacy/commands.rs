@@ -9,14 +9,29 @@
 
 use kv_protocol::command::program::Reply;
 use kv_protocol::command::reply::Types;
-use kv_protocol::command::since::EFFECTS_SINCE;
 
 use super::{bits, keys, strings};
 use crate::keyspace::write_batch::{KEY_WORK, WriteBatch};
-use crate::redis::spec::LOCAL;
 use crate::redis::{self, ErrorReply, Result, Spec, Words};
 
 const NO_SCRIPTS: &str = "ERR scripts cannot run here";
+
+/// The rows that an old entry can execute, in ascending order.
+#[rustfmt::skip]
+const OLD_ROWS: &[&str] = &[
+    "append", "bitcount", "bitfield", "bitfield_ro", "bitop", "bitpos", "cas", "copy", "dbsize", "decr",
+    "decrby", "del", "delex", "delifeq", "eval", "eval_ro", "evalsha", "evalsha_ro", "exists", "expire",
+    "expireat", "expiretime", "fcall", "fcall_ro", "flushall", "flushdb", "function", "function|delete",
+    "function|dump", "function|flush", "function|help", "function|kill", "function|list", "function|load",
+    "function|restore", "function|stats", "get", "getbit", "getdel", "getex", "getrange", "getset", "incr",
+    "incrby", "incrbyfloat", "keys", "lcs", "memory", "memory|doctor", "memory|help", "memory|malloc-stats",
+    "memory|purge", "memory|usage", "mget", "move", "mset", "msetnx", "object", "object|encoding",
+    "object|freq", "object|help", "object|idletime", "object|refcount", "once", "persist", "pexpire",
+    "pexpireat", "pexpiretime", "psetex", "pttl", "randomkey", "rename", "renamenx", "revision", "scan",
+    "script", "script|debug", "script|exists", "script|flush", "script|help", "script|kill", "script|load",
+    "script|show", "set", "setbit", "setex", "setnx", "setrange", "strlen", "substr", "touch", "ttl", "type",
+    "unlink", "watch",
+];
 
 type Function = fn(&mut WriteBatch<'_>, Words<'_>) -> Result;
 
@@ -69,9 +84,10 @@ pub(super) fn execute(batch: &mut WriteBatch<'_>, words: &[&[u8]]) -> Reply {
 
 /// Returns the row of a request, if the old releases had the command and the arity fits.
 fn find(words: &[&[u8]]) -> Result<&'static Spec> {
-    let spec = redis::find(&words).filter(|spec| !spec.has(LOCAL) && spec.command().since < EFFECTS_SINCE);
+    let is_old = |name: &str| OLD_ROWS.binary_search(&name).is_ok();
+    let spec = redis::find(&words).filter(|spec| is_old(spec.command().name));
     let spec = spec.ok_or_else(|| redis::unknown_command(words))?;
-    if spec.since >= EFFECTS_SINCE || spec.lacks_subcommand(&words) {
+    if !is_old(spec.name) || spec.lacks_subcommand(&words) {
         return Err(spec.unknown_subcommand(&words, usize::MAX));
     }
     spec.check(&words).map(|()| spec)
@@ -82,4 +98,18 @@ fn without_setting(error: ErrorReply) -> ErrorReply {
     let shorter =
         [" (max_key_bytes)", " (max_value_bytes)"].iter().find_map(|name| error.0.strip_suffix(name));
     shorter.map(str::to_owned).map_or(error, ErrorReply::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_old_rows_are_sorted_and_all_exist() {
+        assert!(OLD_ROWS.is_sorted());
+        for name in OLD_ROWS {
+            let words: Vec<&[u8]> = name.split('|').map(str::as_bytes).collect();
+            assert_eq!(redis::find(&&words[..]).map(|row| row.name), Some(*name));
+        }
+    }
 }

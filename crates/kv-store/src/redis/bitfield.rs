@@ -6,7 +6,7 @@ use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, long_string, numb
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
-    family("bitmap", "bitmap", 2, [
+    family("bitmap", "bitmap", [
         write("bitfield key [GET encoding offset|OVERFLOW (WRAP|SAT|FAIL)|SET encoding offset value|INCRBY encoding offset increment]...", |batch, words| bitfield(batch, words, LOOKUP_WORK))
             .key(1, RW | ACCESS | UPDATE).narrowed(Narrowing::Bitfield).flags(DENYOOM)
             .doc("Reads and changes integers of any width in a string."),

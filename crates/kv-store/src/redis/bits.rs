@@ -14,7 +14,7 @@ use crate::keyspace::contents::Item;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
-    family("bitmap", "bitmap", 2, [
+    family("bitmap", "bitmap", [
         write("setbit key offset value", setbit).key(1, RW | ACCESS | UPDATE).flags(DENYOOM)
             .doc("Sets a bit and returns the one before."),
         read("getbit key offset", getbit).key(1, RO | ACCESS).flags(FAST).doc("Returns a bit."),

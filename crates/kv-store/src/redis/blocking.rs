@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_protocol::command::program::{decode_replies_with, encode_replies_with};
 use kv_protocol::command::reply::Types;
-use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::command::{Call, Reply};
 use kv_protocol::turn;
 
@@ -31,7 +30,7 @@ pub const GIVE_BACK: &str = "giveback";
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     let own = |line| row(line, Run::Write(|_, _| Err("ERR only nodes send this command".into()))).flags(INTERNAL | NOSCRIPT);
-    family("server", "", TYPES_SINCE, [
+    family("server", "", [
         own("await lease ticket since command [arg...]").executes(4),
         own("giveback lease ticket reply command [arg...]").flags(ADMIN).executes(4),
         own("presence subcommand number number [arg...]"),

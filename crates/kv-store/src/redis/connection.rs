@@ -9,7 +9,7 @@ pub(super) fn rows() -> Vec<Spec> {
     const LOGIN: u32 = NOSCRIPT | ALWAYS | FAST | NO_AUTH | ALLOW_BUSY;
     const OWN: u32 = NOSCRIPT | ALWAYS;
     let client = |line, variant| local(line, Local::Client(variant)).flags(OWN);
-    family("connection", "connection", 2, [
+    family("connection", "connection", [
         plain("ping [message]", ping).flags(FAST).doc("Returns PONG, or its argument."),
         plain("echo message", ping).flags(ALWAYS | FAST).doc("Returns its argument."),
         local("hello [protover [AUTH username password] [SETNAME clientname]]", Local::Hello).flags(LOGIN)

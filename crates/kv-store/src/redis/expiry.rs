@@ -11,7 +11,7 @@ use crate::keyspace::item::Item;
 pub(super) fn rows() -> Vec<Spec> {
     let sets = |line, run| write(line, run).key(1, RW | UPDATE).flags(FAST);
     let gets = |line, run| read(line, run).key(1, RO | ACCESS).flags(FAST | NO_TOUCH);
-    family("generic", "keyspace", 2, [
+    family("generic", "keyspace", [
         sets("expire key seconds [NX|XX|GT|LT]", |batch, words| expire(batch, words, 1000, false)).doc("Sets the TTL of a key."),
         sets("pexpire key milliseconds [NX|XX|GT|LT]", |batch, words| expire(batch, words, 1, false)).doc("Sets the TTL of a key."),
         sets("expireat key unix-time-seconds [NX|XX|GT|LT]", |batch, words| expire(batch, words, 1000, true))

@@ -4,7 +4,6 @@
 use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::DATABASES;
-use kv_protocol::command::since::SOURCES_SINCE;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::slots::{self, FIRST_SHARD};
 use kv_protocol::source::{FOLLOW, FOLLOW_LOAD, Link, Phase, Source, Step, WayBack, WayBackStep};
@@ -20,7 +19,7 @@ use crate::replication::stream::take_unit;
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     let own = |row: Spec| row.flags(INTERNAL | NOSCRIPT | ADMIN);
-    family("server", "", SOURCES_SINCE, [
+    family("server", "", [
         own(write("follow step [key [stream]]", follow)).key(2, RW),
         own(write("followload copy command [arg...]", load)).executes(2),
     ])

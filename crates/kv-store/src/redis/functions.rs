@@ -19,7 +19,7 @@ use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
-    family("scripting", "scripting", 2, [
+    family("scripting", "scripting", [
         runner("fcall function numkeys [key...] [arg...]", |batch, words| fcall(batch, words, false), false)
             .doc("Runs a function of a library."),
         runner("fcall_ro function numkeys [key...] [arg...]", |batch, words| fcall(batch, words, true), true)
@@ -73,7 +73,7 @@ impl Library {
     }
 
     /// Adds the library in place of `old`.
-    fn keep(self, batch: &mut WriteBatch<'_>, session: &Session, old: Option<Library>) -> Result<()> {
+    fn keep(self, batch: &mut WriteBatch<'_>, old: Option<Library>) -> Result<()> {
         let is_new = |name: &str| {
             let mut own = old.iter().flat_map(|old| &old.functions);
             own.all(|own| !own.name.eq_ignore_ascii_case(name))
@@ -84,25 +84,25 @@ impl Library {
             }
         }
         if let Some(old) = old {
-            old.remove(batch, session)?;
+            old.remove(batch)?;
         }
         for function in &self.functions {
             let flags = [("no-writes", MAY_READ), ("allow-oom", MAY_EXCEED_MEMORY)];
             let rights = flags.iter().find(|(flag, _)| function.has_flag(flag));
             let rights = rights.map_or(MAY_WRITE, |(_, rights)| *rights);
             let value = format!("{} {rights} {}", self.digest, self.name);
-            keep(batch, session, function_key(&function.name), Some(value.into()))?;
+            keep(batch, function_key(&function.name), Some(value.into()))?;
         }
-        keep(batch, session, reserved::key(LIBRARY, self.name.as_bytes()), Some(self.code))?;
+        keep(batch, reserved::key(LIBRARY, self.name.as_bytes()), Some(self.code))?;
         batch.check_memory();
         Ok(())
     }
 
-    fn remove(self, batch: &mut WriteBatch<'_>, session: &Session) -> Result<()> {
+    fn remove(self, batch: &mut WriteBatch<'_>) -> Result<()> {
         for function in &self.functions {
-            keep(batch, session, function_key(&function.name), None)?;
+            keep(batch, function_key(&function.name), None)?;
         }
-        keep(batch, session, reserved::key(LIBRARY, self.name.as_bytes()), None)
+        keep(batch, reserved::key(LIBRARY, self.name.as_bytes()), None)
     }
 }
 
@@ -171,7 +171,7 @@ fn find_function(batch: &WriteBatch<'_>, name: &[u8]) -> Result<Rc<Routine>> {
 
 fn delete(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let session = session()?;
-    Library::kept(batch, &session, words.get(2))?.ok_or(NOT_FOUND)?.remove(batch, &session)?;
+    Library::kept(batch, &session, words.get(2))?.ok_or(NOT_FOUND)?.remove(batch)?;
     Ok(Reply::OK)
 }
 
@@ -201,13 +201,13 @@ fn load(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     if old.is_some() && !replaces && !is_repeated {
         return Err(format!("ERR Library '{name}' already exists").into());
     }
-    Library::load(session, code)?.keep(batch, session, old)?;
+    Library::load(session, code)?.keep(batch, old)?;
     Ok(Reply::text(name))
 }
 
 fn flush(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     check_flush(words)?;
-    remove_all(batch, &*session()?)
+    remove_all(batch)
 }
 
 pub(crate) fn check_flush(words: Words<'_>) -> Result<()> {
@@ -220,10 +220,10 @@ pub(crate) fn check_flush(words: Words<'_>) -> Result<()> {
     }
 }
 
-fn remove_all(batch: &mut WriteBatch<'_>, session: &Session) -> Result {
+fn remove_all(batch: &mut WriteBatch<'_>) -> Result {
     for kind in [FUNCTION, LIBRARY] {
         for name in names(batch, kind) {
-            keep(batch, session, reserved::key(kind, &name), None)?;
+            keep(batch, reserved::key(kind, &name), None)?;
         }
     }
     Ok(Reply::OK)
@@ -309,11 +309,11 @@ fn restore(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         }
     }
     if policy == "flush" {
-        remove_all(batch, session)?;
+        remove_all(batch)?;
     }
     for library in libraries {
         let old = Library::kept(batch, session, library.name.as_bytes())?;
-        library.keep(batch, session, old)?;
+        library.keep(batch, old)?;
     }
     Ok(Reply::OK)
 }

@@ -3,7 +3,6 @@
 
 mod shape;
 
-use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::decimal::fixed_point;
 use kv_values::value::{Collection, Kind, record};
 
@@ -21,7 +20,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let gets = |line, run| read(line, run).key(1, RO | ACCESS);
     let stores = |line, run, from| write(line, run).key(1, RO | ACCESS).flags(DENYOOM)
         .found_keys(("STORE", from), KeySearch::GeoDestination(from), OW | UPDATE).found_keys(("STOREDIST", from), KeySearch::Nothing, OW | UPDATE);
-    family("geo", "geo", TYPES_SINCE, [
+    family("geo", "geo", [
         write("geoadd key [NX|XX] [CH] (longitude latitude member)...", add).key(1, RW | UPDATE).flags(DENYOOM).doc("Adds or moves places."),
         gets("geopos key [member...]", |batch, words| describe(batch, words, Reply::NullArray, Point::reply)).doc("Returns the coordinates of places."),
         gets("geohash key [member...]", |batch, words| describe(batch, words, Reply::Null, Point::geohash)).doc("Returns the geohashes of places."),

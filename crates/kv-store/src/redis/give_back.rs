@@ -40,7 +40,7 @@ pub fn execute(batch: &mut WriteBatch<'_>, words: &[&[u8]], reply: &Reply) -> Re
 }
 
 /// Returns the command that reverses a pop. `None` for the other blocking commands.
-pub fn push_command(words: &[&[u8]], reply: &Reply) -> Option<Vec<Bytes>> {
+fn push_command(words: &[&[u8]], reply: &Reply) -> Option<Vec<Bytes>> {
     let spec = find(words)?;
     let mut strings = Vec::new();
     flatten(reply, &mut strings);

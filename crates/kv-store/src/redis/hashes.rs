@@ -1,7 +1,6 @@
 //! Commands on hashes, and the expiry of their fields.
 
 use kv_protocol::command::CommandError;
-use kv_protocol::command::since::{REDIS_8_SINCE, TYPES_SINCE};
 use kv_values::value::record::{Record, split_deadline, with_deadline};
 use kv_values::value::{Collection, Kind};
 
@@ -18,7 +17,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let gets = |line, run| read(line, run).key(1, RO | ACCESS);
     let sets = |line, run| write(line, run).key(1, RW | UPDATE).flags(DENYOOM | FAST);
     let expires = |line, run| write(line, run).key(1, RW | UPDATE).flags(FAST);
-    family("hash", "hash", TYPES_SINCE, [
+    family("hash", "hash", [
         sets("hset key (field value)...", |batch, words| set(batch, words, "hset").map(count))
             .doc("Sets fields, and counts the new ones."),
         sets("hmset key (field value)...", |batch, words| set(batch, words, "hmset").map(|_| Reply::OK)).doc("Sets fields."),
@@ -62,10 +61,10 @@ pub(super) fn rows() -> Vec<Spec> {
         gets("hpexpiretime key FIELDS numfields field...", |batch, words| ttl(batch, words, 1, 0))
             .flags(FAST).doc("Returns the expiry of fields, as a Unix time in milliseconds."),
         sets("hsetex key [NX|XX] [FNX|FXX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL] FIELDS numfields (field value)...", setex)
-            .since(REDIS_8_SINCE).doc("Sets fields and their TTL, with optional conditions.").differs("As in Redis 8. `NX` and `XX` as in Valkey 9."),
+            .doc("Sets fields and their TTL, with optional conditions.").differs("As in Redis 8. `NX` and `XX` as in Valkey 9."),
         write("hgetex key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST] FIELDS numfields field...", getex)
-            .key(1, RW | ACCESS | UPDATE).flags(FAST).since(REDIS_8_SINCE).doc("Returns the values of fields and sets their expiry.").differs("As in Redis 8."),
-        write("hgetdel key FIELDS numfields field...", getdel).key(1, RW | ACCESS | DELETE).flags(FAST).since(REDIS_8_SINCE)
+            .key(1, RW | ACCESS | UPDATE).flags(FAST).doc("Returns the values of fields and sets their expiry.").differs("As in Redis 8."),
+        write("hgetdel key FIELDS numfields field...", getdel).key(1, RW | ACCESS | DELETE).flags(FAST)
             .doc("Removes fields and returns their values.").differs("As in Redis 8."),
     ])
 }

@@ -10,7 +10,6 @@ mod sketch;
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::turn;
 use kv_values::gauge::{Amount, SKETCHES};
 use kv_values::value::Value;
@@ -23,7 +22,7 @@ use sketch::{DENSE_BYTES, HEADER_BYTES, Histogram, INDEX_BITS, REGISTERS, Regist
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
-    family("hyperloglog", "hyperloglog", TYPES_SINCE, [
+    family("hyperloglog", "hyperloglog", [
         write("pfadd key [element...]", add).key(1, RW | INSERT).flags(DENYOOM | FAST).doc("Adds elements to a HyperLogLog."),
         read("pfcount key...", count).keys(1, -1, 1, RW | ACCESS).doc("Estimates the cardinality: the number of distinct elements.")
             .differs("Does not cache its result in the key."),

@@ -9,7 +9,7 @@ use super::{MAX_ROWS, Reply, Result, SYNTAX, Words, commands, count, find, synta
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     let row = |line, run| plain(line, run).flags(ALWAYS);
-    family("server", "connection", 2, [
+    family("server", "connection", [
         row("command", info).arity(-1).doc("Describes all commands."),
         row("command|count", |_| Ok(count(listed().count()))).doc("Counts the commands."),
         row("command|list [FILTERBY (MODULE name|ACLCAT category|PATTERN pattern)]", list)

@@ -5,7 +5,6 @@ use kv_protocol::command::effect::Effect;
 use kv_protocol::command::position::POSITION_BITS;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::read::MAX_SCAN_KEYS;
-use kv_protocol::command::since::{EFFECTS_SINCE, TYPES_SINCE};
 use kv_protocol::command::{cursor, glob, random};
 use kv_values::value::{Kind, Value};
 
@@ -22,7 +21,7 @@ use crate::keyspace::write_batch::KEY_WORK;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
-    let generic = family("generic", "keyspace", 2, [
+    let generic = family("generic", "keyspace", [
         write("del key...", del).keys(1, -1, 1, RM | DELETE).flags(MULTI_SHARD).doc("Removes keys and counts those that were there."),
         write("unlink key...", del).keys(1, -1, 1, RM | DELETE).flags(FAST | MULTI_SHARD).doc("Removes keys and counts those that were there."),
         read("exists key...", exists).keys(1, -1, 1, RO).flags(FAST | NO_TOUCH | MULTI_SHARD).doc("Counts the keys that exist."),
@@ -51,18 +50,18 @@ pub(super) fn rows() -> Vec<Spec> {
         read("object|refcount key", |batch, words| object(batch, words, Ok(1))).key(2, RO).doc("Returns 1."),
         plain("object|help", |_| lines(OBJECT_HELP)).flags(ALWAYS).doc("Lists the subcommands."),
     ]);
-    let databases = family("server", "keyspace", 2, [
+    let databases = family("server", "keyspace", [
         read("dbsize", dbsize).flags(FAST | ALL_SHARDS).doc("Counts the keys."),
-        write("swapdb index1 index2", swapdb).since(TYPES_SINCE).flags(FAST).categories("dangerous").doc("Exchanges two databases.")
+        write("swapdb index1 index2", swapdb).flags(FAST).categories("dangerous").doc("Exchanges two databases.")
             .differs("Takes time and memory for each key. It is refused beyond a million keys, or if `max_memory` leaves no room for the copies."),
         write("flushdb [ASYNC|SYNC]", flushdb).flags(ALL_SHARDS).categories("dangerous").doc("Removes all keys of the database."),
         write("flushall [ASYNC|SYNC]", flushall).flags(ALL_SHARDS).categories("dangerous").doc("Removes all keys of all databases."),
     ]);
-    let memory = family("server", "", 2, [
+    let memory = family("server", "", [
         container("memory").doc("Reports the use of memory."),
         read("memory|usage key [SAMPLES count]", memory_usage).key(2, RO).doc("Returns about how many bytes a key takes."),
         plain("memory|doctor", |_| Ok(Reply::Verbatim { format: *b"txt", text: DIAGNOSIS.into() })).doc("Refers to INFO memory."),
-        local("memory|stats", Local::MemoryStats).since(EFFECTS_SINCE).doc("Returns the memory of this node, and the parts of its budget.")
+        local("memory|stats", Local::MemoryStats).doc("Returns the memory of this node, and the parts of its budget.")
             .differs("It has no figures of the allocator or of single databases."),
         plain("memory|purge", ok).doc("Accepted: it has nothing to do."),
         plain("memory|help", |_| lines(MEMORY_HELP)).flags(ALWAYS).doc("Lists the subcommands."),
@@ -256,7 +255,7 @@ pub(crate) fn renamenx(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 /// Sets a key to what `from` holds. The value may be longer than new values may be now.
 pub(crate) fn copy_to(batch: &mut WriteBatch<'_>, from: &[u8], database: u8, key: &[u8]) -> Result<()> {
     batch.check(key, 0)?;
-    // Members of 0.2.0 get a COPY, which counts this.
+    // The copy counts as work, as it does in the entries of 0.2.0.
     batch.count_work(batch.get(from).map_or(0, |item| item.value.string_len().unwrap_or(0)));
     batch.within(database, |batch| batch.notify(b'n', "new", key));
     batch.apply(Effect::Copy { database, key, from_database: batch.database(), from });

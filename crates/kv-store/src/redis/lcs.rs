@@ -5,8 +5,8 @@ use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count, string};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
-    family("string", "string", 2, [
-        read("lcs key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]", lcs).keys(1, 2, 1, RO | ACCESS).since(4)
+    family("string", "string", [
+        read("lcs key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]", lcs).keys(1, 2, 1, RO | ACCESS)
             .doc("Finds the longest common subsequence of two values.")
             .differs("The product of the two lengths is at most 16 million."),
     ])

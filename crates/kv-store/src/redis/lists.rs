@@ -1,7 +1,6 @@
 //! Commands on lists. The functions of the [blocking](super::blocking) ones do not wait.
 
 use bytes::Bytes;
-use kv_protocol::command::since::TYPES_SINCE;
 use kv_values::value::{Collection, Kind};
 
 use super::blocking::timeout;
@@ -19,7 +18,7 @@ pub(super) fn rows() -> Vec<Spec> {
     const TAKES: u8 = RW | ACCESS | DELETE;
     let pushes = |line, run| write(line, run).key(1, RW | INSERT).flags(DENYOOM | FAST);
     let moves = |line, run| write(line, run).key(1, TAKES).key(2, RW | INSERT).flags(DENYOOM);
-    family("list", "list", TYPES_SINCE, [
+    family("list", "list", [
         pushes("lpush key element...", |batch, words| push(batch, words, LEFT, true)).doc("Adds elements at the head."),
         pushes("rpush key element...", |batch, words| push(batch, words, RIGHT, true)).doc("Adds elements at the tail."),
         pushes("lpushx key element...", |batch, words| push(batch, words, LEFT, false)).doc("Adds elements at the head of a list that exists."),

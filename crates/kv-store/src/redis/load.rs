@@ -11,7 +11,6 @@ use kv_protocol::command::effect::Effect;
 use kv_protocol::command::load::{
     Content, EVICT, Entry, Expiry, Fate, Likeness, NO_ROOM, REPLACE, STAGE_TTL_MS,
 };
-use kv_protocol::command::since::LOADS_SINCE;
 use kv_protocol::slots::slot;
 use kv_values::value::record::Records;
 use kv_values::value::{Kind, Value};
@@ -25,7 +24,7 @@ use crate::keyspace::reserved::{self, RESERVED_DATABASE, STAGED, is_hidden};
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     let own = |row: Spec| row.flags(INTERNAL | NOSCRIPT | NO_TOUCH);
-    family("generic", "", LOADS_SINCE, [
+    family("generic", "", [
         own(write("load mode key entries", load)).key(2, OW),
         own(write("loadpart key stage type records [NEW] [EVICT]", part)).key(1, OW),
         own(write("loaddrop key stage", drop_stage)).key(1, OW),

@@ -72,9 +72,9 @@ pub(super) static SIGNATURES: &[Signature] = &[
 /// A line of the table. It has no IDs, so a new command changes no other line.
 fn table_line(row: &Spec) -> String {
     let Signature { name, arity, flags, categories, since, key_specs, channels, inner, .. } = row.signature;
-    let mut fields = format!(
-        "name: {name:?}, arity: {arity}, flags: {flags:#x}, categories: {categories:#x}, since: {since}"
-    );
+    let mut fields =
+        format!("name: {name:?}, arity: {arity}, flags: {flags:#x}, categories: {categories:#x}");
+    fields.extend((since != Signature::EMPTY.since).then(|| format!(", since: {since}")));
     fields.extend(row.can_write.then_some(", can_write: true"));
     fields.extend((!key_specs.is_empty()).then(|| format!(", key_specs: &{key_specs:?}")));
     fields.extend(channels.map(|_| format!(", channels: {channels:?}")));

@@ -10,7 +10,7 @@ use super::{ErrorReply, Reply, Result, Words, WriteBatch, execute, find, string}
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
-    family("transactions", "transaction", 4, [
+    family("transactions", "transaction", [
         write("once key seconds command [arg...]", once).key(1, RW | ACCESS | UPDATE).executes(3)
             .flags(DENYOOM | NOSCRIPT | OTHER_DATABASE)
             .doc("Executes a command if the key does not exist, and keeps the reply in the key. Otherwise returns that reply.")

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 
-use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
 use kv_values::rdb;
@@ -15,7 +14,7 @@ use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, delete, put, set_
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
-    family("generic", "keyspace", TYPES_SINCE, [
+    family("generic", "keyspace", [
         read("dump key", dump).key(1, RO | ACCESS).doc("Serializes a value for RESTORE, here or in Redis.")
             .differs("The payload is not compressed, and has at most 64 MiB. It has the form of Redis 7.4, so [other servers refuse some values](import-export.md#single-keys)."),
         write("restore key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", restore)

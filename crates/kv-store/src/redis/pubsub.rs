@@ -4,7 +4,6 @@
 use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::events::{Message, Topic};
-use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::command::stop::Stop;
 
 use super::keys::matches;
@@ -18,7 +17,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let own = |line, variant| local(line, variant).flags(OPEN | NOSCRIPT).not_in_multi("ERR Command not allowed inside a transaction");
     // Only the executor knows the subscribers.
     let leader = |line, run| row(line, Run::Write(run)).flags(OPEN);
-    family("pubsub", "", TYPES_SINCE, [
+    family("pubsub", "", [
         leader("publish channel message", |batch, words| publish(batch, words, false)).channels(1, Topic::Channel).flags(FAST)
             .doc("Sends a message to the subscribers of all nodes, and counts them.").differs("Waits for a commit, as a write does."),
         leader("spublish shardchannel message", |batch, words| publish(batch, words, true)).channels(1, Topic::Shard).flags(FAST)

@@ -225,7 +225,6 @@ impl Applier {
                 is_reader: false,
                 is_trial: false,
             },
-            keeps: true,
             reach: None.into(),
             environment: Arc::clone(&self.environment),
             rights: None,

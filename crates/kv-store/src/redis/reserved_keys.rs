@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
 
-use super::session::Session;
 use super::{Result, WriteBatch};
 use crate::keyspace::{RESERVED_DATABASE, reserved};
 
@@ -15,16 +14,8 @@ pub(super) fn kept(batch: &WriteBatch<'_>, key: &[u8]) -> Option<Bytes> {
 /// Sets or removes such a key.
 ///
 /// # Errors
-/// A member of the cluster does not know them, or the value is too long.
-pub(super) fn keep(
-    batch: &mut WriteBatch<'_>,
-    session: &Session,
-    key: Bytes,
-    value: Option<Bytes>,
-) -> Result<()> {
-    if !session.keeps {
-        return Err("ERR this command needs a newer release on all nodes".into());
-    }
+/// The value is too long.
+pub(super) fn keep(batch: &mut WriteBatch<'_>, key: Bytes, value: Option<Bytes>) -> Result<()> {
     batch.within(RESERVED_DATABASE, |batch| match value {
         Some(value) => super::put(batch, &key, &value, 0),
         None => {

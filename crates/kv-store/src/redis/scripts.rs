@@ -24,7 +24,7 @@ use crate::keyspace::reserved::{self, EVALUATED, SCRIPT};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
-    family("scripting", "scripting", 2, [
+    family("scripting", "scripting", [
         runner("eval script numkeys [key...] [arg...]", |batch, words| eval(batch, words, false), false)
             .doc("Runs a script in Lua.").differs("See [scripts](../develop/scripts.md)."),
         runner("evalsha sha1 numkeys [key...] [arg...]", |batch, words| evalsha(batch, words, false), false)
@@ -121,8 +121,8 @@ fn load(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         if known(batch, &session, &digest).is_none() {
             session.note(&digest, text);
         }
-    } else if session.keeps && kept(batch, &key).is_none() {
-        keep(batch, &session, key, Some(Bytes::copy_from_slice(text)))?;
+    } else if kept(batch, &key).is_none() {
+        keep(batch, key, Some(Bytes::copy_from_slice(text)))?;
     }
     Ok(Reply::Bulk(digest.into()))
 }
@@ -167,7 +167,7 @@ fn flush(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     }
     for kind in [SCRIPT, EVALUATED] {
         for name in names(batch, kind) {
-            keep(batch, session, reserved::key(kind, &name), None)?;
+            keep(batch, reserved::key(kind, &name), None)?;
         }
     }
     session.notes.borrow_mut().texts.clear();

@@ -1,7 +1,5 @@
 //! The commands about the node, its users and its cluster. `resp/local/` executes most of them.
 
-use kv_protocol::command::since::CHANGES_SINCE;
-
 use super::local::{Acl, Cluster, Config, HotKeys, Latency, Local, Sentinel, Slowlog};
 use super::spec::*;
 use super::{Reply, Result, Words, ok, too_many_arguments};
@@ -20,8 +18,8 @@ pub(super) fn rows() -> Vec<Spec> {
     let empty = |_: Words<'_>| Ok(Reply::Array(Vec::new()));
     let no_modules = |line| plain(line, |_| Err("ERR modules are not supported".into())).flags(FILES | UNLISTED);
     let latency = |line, variant| local(line, Local::Latency(variant)).flags(MANAGES);
-    let hot_keys = |line, variant| local(line, Local::HotKeys(variant)).flags(ADMIN | NOSCRIPT).since(CHANGES_SINCE);
-    let server = family("server", "", 2, [
+    let hot_keys = |line, variant| local(line, Local::HotKeys(variant)).flags(ADMIN | NOSCRIPT);
+    let server = family("server", "", [
         local("info [section...]", Local::Info).flags(ALWAYS | DIAGNOSTIC).categories("dangerous")
             .doc("Reports the state of the node and its cluster.").differs("Has the fields that tools use, and a section `raft`. Resident memory and CPU time may be 100 ms old."),
         local("role", Local::Role).flags(OWN | FAST | DIAGNOSTIC).categories("admin dangerous")
@@ -80,11 +78,11 @@ pub(super) fn rows() -> Vec<Spec> {
         local("slowlog|len", Local::Slowlog(Slowlog::Len)).flags(ADMIN | ALWAYS).doc("Counts the slow commands."),
         local("slowlog|reset", Local::Slowlog(Slowlog::Reset)).flags(ADMIN | ALWAYS).doc("Empties the slow log."),
 
-        local("changes cursor [COUNT count] [BLOCK milliseconds] [MATCH pattern]", Local::Changes).flags(NOSCRIPT).since(CHANGES_SINCE)
+        local("changes cursor [COUNT count] [BLOCK milliseconds] [MATCH pattern]", Local::Changes).flags(NOSCRIPT)
             .categories("keyspace read blocking")
             .doc("Returns the next cursor, and the changes of keys after `cursor` in all databases that the user may list, and all shards. `$` is the cursor of now."),
 
-        container("hotkeys").since(CHANGES_SINCE).doc("Finds the keys with the most requests or bytes.")
+        container("hotkeys").doc("Finds the keys with the most requests or bytes.")
             .differs("Covers the Redis clients of all nodes that answer. The CPU time of a key is estimated from its share of the requests."),
         hot_keys("hotkeys|start [METRICS count metric...] [COUNT count] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot...]", HotKeys::Start)
             .doc("Begins to count. METRICS is required, with CPU, NET or both."),
@@ -108,7 +106,7 @@ pub(super) fn rows() -> Vec<Spec> {
         no_modules("module|unload name"),
     ]);
     let subcommand = |line, variant| local(line, Local::Cluster(variant)).flags(STALE);
-    let cluster = family("cluster", "", 2, [
+    let cluster = family("cluster", "", [
         container("cluster").doc("Describes the cluster.")
             .differs("The leader of a [shard](../operate/shards.md) is its master. See [health](../operate/monitoring.md#health-of-the-members)."),
         subcommand("cluster|countkeysinslot slot", Cluster::CountKeys).doc("Counts the keys of a slot.").differs("Without shards it looks at all keys. `GETKEYSINSLOT` always does."),
@@ -123,14 +121,14 @@ pub(super) fn rows() -> Vec<Spec> {
         subcommand("cluster|shards", Cluster::Shards).doc("Returns the shards with their members."),
         subcommand("cluster|slots", Cluster::Slots).doc("Returns the slots with the members that are up."),
     ]);
-    let routing = family("cluster", "connection", 2, [
+    let routing = family("cluster", "connection", [
         local("readonly [STALE milliseconds]", Local::ReadOnly).flags(ALWAYS | FAST)
             .doc("With STALE, lets this node answer reads that are at most the given milliseconds old. Without it, they are linearizable.")
             .differs("`STALE` is not in Redis: see [Local reads](../develop/reads.md#local-reads)."),
         local("readwrite", Local::ReadOnly).flags(ALWAYS | FAST).doc("Makes reads linearizable again. Every node takes writes."),
         plain("asking", ok).flags(FAST).doc("Accepted: a slot is never in two shards, so there is no ASK."),
     ]);
-    let wait = family("generic", "connection", 2, [
+    let wait = family("generic", "connection", [
         local("wait replicas timeout", Local::Wait)
             .doc("Waits until the given number of other nodes have the acknowledged writes, and counts them.")
             .differs("Waits at most `request_timeout_ms`, and not for members that are down. With shards, the plain port counts only a majority of the node's shard."),
@@ -138,7 +136,7 @@ pub(super) fn rows() -> Vec<Spec> {
             .differs("Counts nodes of the cluster, and no Redis replicas. With `sync=none` there are no copies on disk."),
     ]);
     let subcommand = |line, variant| local(line, Local::Sentinel(variant)).flags(OWN | DIAGNOSTIC);
-    let sentinel = family("cluster", "", 2, [
+    let sentinel = family("cluster", "", [
         container("sentinel").doc("Names the leader as the master of a Sentinel.")
             .differs("Every node answers on its Sentinel port, and without `strict_ports` on all ports: see [Sentinel clients](../develop/clients.md#sentinel-clients)."),
         subcommand("sentinel|ckquorum name", Sentinel::CheckQuorum).doc("Reports whether a majority of the voters is up."),

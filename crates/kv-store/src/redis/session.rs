@@ -72,8 +72,6 @@ impl Environment {
 /// See the module's documentation.
 pub struct Session {
     pub limits: ScriptLimits,
-    /// Whether all nodes understand the keys of functions.
-    pub keeps: bool,
     /// `None` while the program is one script that has used only its own keys.
     pub reach: Cell<Option<Reach>>,
     pub environment: Arc<Environment>,

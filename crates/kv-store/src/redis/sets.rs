@@ -1,6 +1,5 @@
 //! Commands on sets.
 
-use kv_protocol::command::since::TYPES_SINCE;
 use kv_values::value::{Collection, Kind, parse_integer};
 
 use super::algebra::{Operation, intersection};
@@ -16,7 +15,7 @@ use super::{Reply, Result, SYNTAX, Shape, Words, WriteBatch, count, flag, look_u
 pub(super) fn rows() -> Vec<Spec> {
     let combines = |line, run| read(line, run).keys(1, -1, 1, RO | ACCESS);
     let stores = |line, run| write(line, run).key(1, OW | UPDATE).keys(2, -1, 1, RO | ACCESS).flags(DENYOOM);
-    family("set", "set", TYPES_SINCE, [
+    family("set", "set", [
         write("sadd key member...", add).key(1, RW | INSERT).flags(DENYOOM | FAST).doc("Adds members, and counts the new ones."),
         write("srem key member...", rem).key(1, RW | DELETE).flags(FAST).doc("Removes members and counts those that were there."),
         write("spop key [count]", pop).key(1, RW | ACCESS | DELETE).flags(FAST).doc("Removes and returns random members."),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kv_protocol::command::effect::{self, Effect};
 use kv_protocol::command::program::DATABASES;
-use kv_protocol::command::since::{DATABASE_RULES_SINCE, REPAIRS_SINCE, SHARDS_SINCE, SHARED_CHECKSUM_SINCE};
+use kv_protocol::command::since::{DATABASE_RULES_SINCE, SHARED_CHECKSUM_SINCE};
 use kv_protocol::command::stop::Stop;
 use kv_protocol::slots::limits::{MAX_SKEW_MS, Vitals, check_clocks};
 use kv_protocol::slots::{self, FIRST_SHARD, Map, Ownership, Phase, SLOTS, Slots, Standing, Step, slot};
@@ -24,7 +24,7 @@ pub const DATABASE_RULES: &str = "databaserules";
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     let own = |row: Spec| row.flags(INTERNAL | NOSCRIPT | ADMIN);
-    let mut rows = family("server", "", SHARDS_SINCE, [
+    family("server", "", [
         own(write("shardjoin cluster shard", join)),
         own(write("shardstep step [effects...]", step)),
         own(write("shardmap [map]", map)),
@@ -36,19 +36,12 @@ pub(super) fn rows() -> Vec<Spec> {
         own(read("sharddiff [key digest...]", difference)),
         own(write("shardcopy former revision [effects...]", copy)),
         own(write("shardscript digest [text]", script)),
-    ]);
-    rows.extend(family("server", "", REPAIRS_SINCE, [
         own(write("shardreplace cluster shard incarnation", replace)),
         own(write("shardcorrect cluster shard incarnation correction", correct)),
-    ]));
-    rows.extend(family("server", "", SHARED_CHECKSUM_SINCE, [
-        own(read("shardsum", checksum)),
-        own(read("shardsince checksum", changes_since)),
-    ]));
-    rows.extend(family("server", "", DATABASE_RULES_SINCE, [
-        own(write(DATABASE_RULES, |_, _| Ok(Reply::OK))).flags(ALL_SHARDS),
-    ]));
-    rows
+        own(read("shardsum", checksum)).since(SHARED_CHECKSUM_SINCE),
+        own(read("shardsince checksum", changes_since)).since(SHARED_CHECKSUM_SINCE),
+        own(write(DATABASE_RULES, |_, _| Ok(Reply::OK))).flags(ALL_SHARDS).since(DATABASE_RULES_SINCE),
+    ])
 }
 
 /// Whether a request is one of these commands. Its words are within the limits of frames, and not

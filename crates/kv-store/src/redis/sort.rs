@@ -1,7 +1,6 @@
 //! `SORT`: the elements of a list, set or sorted set, in the order of themselves or of other keys.
 
 use bytes::Bytes;
-use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::table::keys::sort_values;
 use kv_values::value::record::{ordinal, split_deadline};
 use kv_values::value::{Collection, Kind, Value};
@@ -21,7 +20,7 @@ use crate::keyspace::write_batch::CHANGE_WORK;
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     let any = |row: Spec| row.key(1, RO | ACCESS).found_keys(("", 0), KeySearch::Nothing, RO | ACCESS).flags(PATTERNS);
-    family("generic", "set sortedset list dangerous", TYPES_SINCE, [
+    family("generic", "set sortedset list dangerous", [
         any(write("sort key [BY pattern] [LIMIT offset count] [GET pattern...] [ASC|DESC] [ALPHA] [STORE destination]", sort))
             .found_keys(("", 0), KeySearch::SortDestination, OW | UPDATE).flags(DENYOOM).doc("Sorts the elements of a collection, and optionally stores them.")
             .differs("`ALPHA` compares bytes, whatever the locale. Patterns need permission for all keys."),

@@ -121,17 +121,13 @@ pub(super) fn row(line: &'static str, run: Run) -> Spec {
     }
 }
 
-/// Gives rows their group in the manual, ACL categories beside those of their flags, and the
-/// [version](Spec::since) of the application that brought the family.
+/// Gives rows their group in the manual, and ACL categories beside those of their flags.
 pub(super) fn family(
     group: &'static str,
     categories: &str,
-    since: u16,
     rows: impl IntoIterator<Item = Spec>,
 ) -> Vec<Spec> {
-    rows.into_iter()
-        .map(|row| Spec { group, ..row.categories(categories).with(|it| it.since = it.since.max(since)) })
-        .collect()
+    rows.into_iter().map(|row| Spec { group, ..row.categories(categories) }).collect()
 }
 
 /// These methods build a row of the table of commands.

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use kv_protocol::command::CommandError;
 use kv_protocol::command::effect::Effect;
-use kv_protocol::command::since::{DIGESTS_SINCE, REDIS_8_SINCE};
 use kv_protocol::decimal::digits;
 use kv_values::value::Value;
 use smallvec::SmallVec;
@@ -22,7 +21,7 @@ use crate::keyspace::item::Item;
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     const CHANGES: u8 = RW | ACCESS | UPDATE;
-    family("string", "string", 2, [
+    family("string", "string", [
         read("get key", get).key(1, RO | ACCESS).flags(FAST | LOOKUP).doc("Returns the value of a key."),
         write("set key value [NX|XX|IFEQ expected|IFNE other|IFDEQ digest|IFDNE other-digest] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", set)
             .key(1, CHANGES).narrowed(Narrowing::Set).flags(DENYOOM)
@@ -41,7 +40,7 @@ pub(super) fn rows() -> Vec<Spec> {
         write("append key value", append).key(1, RW | INSERT).flags(DENYOOM | FAST).doc("Appends to the value of a key."),
         read("strlen key", strlen).key(1, RO).flags(FAST).doc("Returns the length of a key's value."),
         read("digest key", |batch, words| Ok(optional(string(batch, words.get(1))?.map(|(value, _)| digest(batch, &value).into()))))
-            .key(1, RO | ACCESS).flags(FAST).since(DIGESTS_SINCE).doc("Returns a hash of a key's value, for IFDEQ and IFDNE.").differs("As in Redis 8.4."),
+            .key(1, RO | ACCESS).flags(FAST).doc("Returns a hash of a key's value, for IFDEQ and IFDNE.").differs("As in Redis 8.4."),
         read("getrange key start end", getrange).key(1, RO | ACCESS).doc("Returns a part of a key's value."),
         read("substr key start end", getrange).key(1, RO | ACCESS).doc("Returns a part of a key's value."),
         write("setrange key offset value", setrange).key(1, RW | UPDATE).flags(DENYOOM).doc("Replaces a part of a key's value."),
@@ -51,7 +50,7 @@ pub(super) fn rows() -> Vec<Spec> {
         write("msetnx (key value)...", msetnx).keys(1, -1, 2, OW | INSERT).flags(DENYOOM)
             .doc("Sets several keys at once if none of them exists."),
         write("msetex numkeys (key value)... [NX|XX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", msetex)
-            .counted_pairs(1, OW | UPDATE).flags(DENYOOM).since(REDIS_8_SINCE)
+            .counted_pairs(1, OW | UPDATE).flags(DENYOOM)
             .doc("Sets several keys and their TTL at once, with an optional condition.").differs("As in Redis 8.4."),
         write("incr key", |batch, words| add(batch, words, 1)).key(1, CHANGES).flags(DENYOOM | FAST)
             .doc("Adds one to the integer in a key."),

@@ -6,7 +6,7 @@ use super::{Local, Reply, Result, Words, WriteBatch};
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     const QUICK: u32 = NOSCRIPT | ALWAYS | FAST | ALLOW_BUSY;
-    family("transactions", "transaction", 2, [
+    family("transactions", "transaction", [
         local("multi", Local::Multi).flags(QUICK | NOT_QUEUED).doc("Begins a transaction."),
         row("exec", Run::Exec).flags(NOSCRIPT | ALWAYS | SKIP_SLOWLOG | NOT_QUEUED)
             .doc("Executes the commands queued since MULTI atomically.")

@@ -12,7 +12,7 @@ use kv_admin::members::MemberChanges;
 use kv_admin::resharding::Resharder;
 use kv_admin::settings::StoredSettings;
 use kv_config::{Config, Settings};
-use kv_listeners::api::{Administer, Cluster, Run, Serve, Status};
+use kv_listeners::api::{Administer, Cluster, Run, Serve, Silence, Status};
 use kv_listeners::resp::lifecycle::Lifecycle;
 use kv_node::auth::users::Auth;
 use kv_node::changes::ChangeFeed;
@@ -25,7 +25,6 @@ use kv_node::forward::reads::{FollowerReads, LocalReads};
 
 use kv_node::group::cross_slot::CrossSlotCounters;
 use kv_node::group::{Answer, Answers, Group, MemoryLimit, RequestOptions, RollCalls, Sockets};
-use kv_node::peers::broadcast::Heard;
 use kv_node::peers::connections::Peers;
 use kv_node::peers::health::FailureDetector;
 use kv_node::peers::view::MemberView;
@@ -382,13 +381,12 @@ impl Cluster for Api {
         address: &str,
         words: Vec<Bytes>,
         deadline: Instant,
-    ) -> Heard<ClientsResponse> {
-        let Some(channel) = self.peers.pooled_channel(address) else { return Heard::Nothing };
-        match KvClientsClient::new(self.peers.counted(channel)).ask(&ClientsRequest { words }, deadline) {
-            // The other node has the service, but its release does not know this request.
-            Err(CallError::Remote(status)) if status.code() == Code::InvalidArgument => Heard::Older,
-            result => Heard::of(result),
-        }
+    ) -> Result<ClientsResponse, Silence> {
+        let channel = self.peers.counted(self.peers.pooled_channel(address).ok_or(Silence::Unreachable)?);
+        KvClientsClient::new(channel).ask(&ClientsRequest { words }, deadline).map_err(|error| match error {
+            CallError::Remote(status) if status.code() == Code::InvalidArgument => Silence::Refused,
+            _ => Silence::Unreachable,
+        })
     }
 
     fn move_leadership(&self, to: u64, deadline: Instant) -> Result<(), String> {

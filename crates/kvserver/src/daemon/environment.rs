@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use fiber_rpc::{CallContext, ChannelState, Status};
 use kv_config::{self, LeaseUse};
 use kv_node::group::{Config, Dates, Group, Host};
-use kv_node::peers::broadcast::{Heard, broadcast};
+use kv_node::peers::broadcast::broadcast;
 use kv_node::storage::space::Space;
 use kv_process::background::Failures;
 use kv_process::runtime::date::unix_time;
@@ -57,13 +57,10 @@ impl Host for Environment {
 
     fn dates(&self, members: &Membership, clock_ms: u64, deadline: Instant) -> Dates {
         let ask = move |channel| KvClockClient::new(channel).date(&DateRequest { clock_ms }, deadline);
-        Box::new(broadcast(&self.transport, self.id, members, deadline, ask).filter_map(|(id, heard)| {
-            match heard {
-                Heard::Answer(DateResponse { date_ms }) => Some((id, Some(date_ms))),
-                Heard::Older => Some((id, None)),
-                Heard::Nothing => None,
-            }
-        }))
+        Box::new(
+            broadcast(&self.transport, self.id, members, deadline, ask)
+                .map(|(id, answer)| (id, answer.date_ms)),
+        )
     }
 
     fn full_disk(&self) -> Option<String> {

@@ -17,7 +17,7 @@ use kv_node::storage::directory;
 use kv_node::storage::disk::NodeDisk;
 use kv_node::storage::space::Space;
 use kv_process::metrics::Registry;
-use kv_protocol::wire::proto::{EndTermRequest, KvPeerClient, ReplaceRequest};
+use kv_protocol::wire::proto::{EndTermRequest, KvPeerClient};
 use kv_store::machine::KvMachine;
 use kv_values::tunable::Tunable;
 use raft_core::core::{NodeId, Term};
@@ -141,16 +141,8 @@ impl Host for NodeHost {
         }
     }
 
-    fn ask_to_replace(&self, leader: NodeId, deadline: Instant) {
-        if let (Some(channel), Some(replica)) =
-            (self.peers.transport().channel(leader), self.group.replica.get())
-        {
-            let id = self.group.id().0;
-            let application = self.group.config.application.into();
-            let request = ReplaceRequest { id, incarnation: replica.incarnation(), application };
-            // The next round asks again.
-            let _ = KvPeerClient::new(channel.clone()).replace(&request, deadline);
-        }
+    fn outdated_nodes(&self) -> Vec<NodeId> {
+        self.peers.releases().outdated_nodes()
     }
 }
 

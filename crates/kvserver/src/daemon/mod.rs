@@ -78,7 +78,6 @@ use kv_node::forward::in_flight::InFlight;
 use kv_node::forward::leaders::LeaderCache;
 use kv_node::forward::reads::FollowerReads;
 use kv_node::forward::receipts::ReplyRecovery;
-use kv_node::forward::scan::Scanner;
 use kv_node::group::cross_slot::CrossSlotCounters;
 use kv_node::group::{Group, Scripts};
 use kv_node::members::Roster;
@@ -160,8 +159,6 @@ pub struct Node {
     #[cfg(test)]
     barrier: Arc<ReadBarrier>,
     #[cfg(test)]
-    dispatcher: Arc<Dispatcher>,
-    #[cfg(test)]
     changes: Arc<MemberChanges>,
 }
 
@@ -197,7 +194,8 @@ impl Node {
         let path = directory::path(&settings.data, id);
         let roster = Arc::new(Roster::new(host::conf(&config, id, options), path, Arc::new(volume.clone())));
         let space = Arc::new(Space::new(volume));
-        let peers = Peers::new(id, &config, tls.as_ref(), credentials.secret.clone(), traces);
+        let peers =
+            Peers::new(id, options.application(), &config, tls.as_ref(), credentials.secret.clone(), traces);
         let environment = Environment {
             id,
             transport: Arc::clone(peers.transport()),
@@ -235,7 +233,6 @@ impl Node {
         let reads = FollowerReads::new(&config, &group, &forwarder, &metrics);
         let barrier = ReadBarrier::new(&config, &peers, &group, &members, &forwarder);
         let dispatcher = Dispatcher::new(&config, &peers, &group, &clients, &leaders, &forwarder, &reads);
-        let scanner = Scanner::new(&peers, &group, &forwarder, &barrier);
         let gatherer = Gatherer::new(&group, &dispatcher);
         let shards = Shards::new(&group, Arc::new(gatherer));
         let clerks = ClerkRouter::new(&config, &group, &shards, &forwarder, &dispatcher);
@@ -255,7 +252,7 @@ impl Node {
             leaders: Arc::clone(&leaders),
             auth: Arc::clone(&auth),
         });
-        let corrector = Corrector::new(&config, &peers, &group, &shards);
+        let corrector = Corrector::new(&peers, &group, &shards);
         let inquiries = Inquiries::new(&config, &peers, &group, &members, &corrector);
         let auditor = Auditor::new(&group, &shards, &corrector, &inquiries);
         let resharder = Arc::new(Resharder {
@@ -370,7 +367,6 @@ impl Node {
             forwarder: Arc::clone(&forwarder),
             barrier: Arc::clone(&barrier),
             dispatcher: Arc::clone(&dispatcher),
-            scanner: Arc::clone(&scanner),
             clerks: Arc::clone(&clerks),
             auth: Arc::clone(&auth),
             dumper: Arc::clone(&dumper),
@@ -390,7 +386,7 @@ impl Node {
             inquiries: Arc::clone(&inquiries),
             resharder: Arc::clone(&resharder),
         };
-        let peer_service = PeerService::new(&roster, &group, &members);
+        let peer_service = PeerService::new(&roster, &group, &members, peers.releases());
         let host = Arc::new(NodeHost {
             config: Arc::clone(&config),
             metrics: Arc::clone(&metrics),
@@ -444,8 +440,6 @@ impl Node {
             service,
             #[cfg(test)]
             barrier,
-            #[cfg(test)]
-            dispatcher,
             #[cfg(test)]
             changes,
         })

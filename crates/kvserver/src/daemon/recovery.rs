@@ -97,15 +97,15 @@ impl Recovery {
         }
         let unable =
             |error: NodeError| RecoverError::Refused(format!("the other members cannot be asked: {error}"));
-        let config = self.config.clone();
+        let config = &self.config;
         let own = self.conf.id;
-        let tls = certificates::load(&config, own.0).map_err(unable)?;
+        let tls = certificates::load(config, own.0).map_err(unable)?;
         let channel = channel_config(&config.settings, tls.as_ref());
         let credentials = config.settings.credentials();
         let credentials = credentials
             .map_err(|source| unable(NodeError::System { action: "read the cluster secret", source }))?;
         let check = self.directory.check(&self.conf);
-        let inquire = move || check(asker(config, own, channel, credentials));
+        let inquire = move || check(asker(own, channel, credentials));
         let objection = match fiber_runtime::try_current() {
             Some(_) => inquire(),
             None => {
@@ -156,7 +156,7 @@ impl Recovery {
 }
 
 /// Asks as node `own` would, without introducing it. Called in a fiber.
-fn asker(config: Config, own: NodeId, channel: ChannelConfig, credentials: Credentials) -> impl Ask {
+fn asker(own: NodeId, channel: ChannelConfig, credentials: Credentials) -> impl Ask {
     let pool = Pool::new(PoolConfig { channel, ..PoolConfig::default() });
     let pool = Arc::new(pool.with_login(credentials.into_login(Some(own.0))));
     move |id: NodeId, address: &str| {
@@ -164,13 +164,6 @@ fn asker(config: Config, own: NodeId, channel: ChannelConfig, credentials: Crede
         // A slow name server must not make a running member look dead. The channel reuses a slow
         // answer.
         look_up(address).map_err(|error| format!("cannot look up {address}: {error}"))?;
-        ask_over(
-            pool.channel_to(&target),
-            &config,
-            own,
-            id,
-            &Question::default(),
-            time::now() + ANSWER_TIMEOUT,
-        )
+        ask_over(pool.channel_to(&target), own, id, &Question::default(), time::now() + ANSWER_TIMEOUT)
     }
 }

@@ -175,7 +175,6 @@ fn open_rpc(
         .service(DriftService(Arc::clone(&node.drift)))
         .service(ArchiveService { sharing: Arc::clone(&node.sharing), archiver: node.archiver.clone() })
         .service(proto::KvServer::new(node.service.clone()))
-        .service(proto::KvScanServer::new(node.service.clone()))
         .service(proto::KvStreamServer::new(node.service.clone()))
         .service(proto::KvProgramServer::new(node.service.clone()))
         .service(proto::KvMembersServer::new(node.service.clone()))

@@ -80,7 +80,7 @@ const AT_WITNESSES: &[&str] = &[
 /// The services through which a data node forwards the batches of its clients.
 const FORWARDING: &[&str] = &["moon.kv.Kv", "moon.kv.KvStream", "moon.kv.KvProgram"];
 
-/// `None` if the caller is a clerk, or a node before 0.3.0.
+/// `None` if the caller is a clerk.
 pub(super) fn origin(cx: &CallContext) -> Option<Origin> {
     Origin::parse(str::from_utf8(cx.metadata().get(ORIGIN)?).ok()?)
 }
@@ -144,8 +144,7 @@ impl Gate {
         let service = call.service();
         let method = call.method();
         let needs_data = |name| !AT_WITNESSES.contains(&name) && (name, method) != ("Kv", "Status");
-        let is_relayed =
-            || service == "moon.kv.KvScan" || FORWARDING.contains(&service) && origin(cx).is_some();
+        let is_relayed = || FORWARDING.contains(&service) && origin(cx).is_some();
         if self.is_witness && service.strip_prefix("moon.kv.").is_some_and(needs_data) && !is_relayed() {
             return Err(Status::not_executed(Code::Unavailable, kv_protocol::wire::ASK_A_DATA_NODE));
         }

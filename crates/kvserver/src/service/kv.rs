@@ -14,7 +14,6 @@ use kv_node::forward::batch::Routed;
 use kv_node::forward::dispatcher::Dispatcher;
 use kv_node::forward::forwarder::Forwarder;
 use kv_node::forward::leaders::{LeaderCache, identity};
-use kv_node::forward::scan::Scanner;
 use kv_node::group::cross_slot::CrossSlotCounters;
 use kv_node::group::{Answer, Forwarding, Group, RequestOptions};
 use kv_node::peers::connections::{Peers, peer};
@@ -46,7 +45,6 @@ pub(crate) struct KvService {
     pub(crate) forwarder: Arc<Forwarder>,
     pub(crate) barrier: Arc<ReadBarrier>,
     pub(crate) dispatcher: Arc<Dispatcher>,
-    pub(crate) scanner: Arc<Scanner>,
     pub(crate) clerks: Arc<ClerkRouter>,
     pub(crate) auth: Arc<Auth>,
     pub(crate) dumper: Arc<Dumper>,

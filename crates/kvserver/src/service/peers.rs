@@ -7,10 +7,11 @@ use fiber_rpc::{CallContext, Code, Dispatch, Service, Status};
 use kv_node::group::Group;
 use kv_node::members::{Holds, Question, Roster, Start};
 use kv_node::peers::introduction;
+use kv_node::peers::release::ReleaseCheck;
 use kv_node::peers::view::MemberView;
 use kv_protocol::wire::proto::{
     Acquaintance, AncestorsRequest, AncestorsResponse, EndTermRequest, EndTermResponse, IntroduceRequest,
-    IntroduceResponse, KvLineage, KvMeeting, KvPeer, MeetRequest, ReplaceRequest, ReplaceResponse,
+    IntroduceResponse, KvLineage, KvMeeting, KvPeer, MeetRequest,
 };
 use kv_store::machine::KvMachine;
 use raft_core::core::NodeId;
@@ -25,6 +26,7 @@ pub(crate) struct PeerService {
     roster: Arc<Roster<KvMachine>>,
     group: Arc<Group>,
     members: Arc<MemberView>,
+    releases: Arc<ReleaseCheck>,
 }
 
 impl PeerService {
@@ -32,8 +34,14 @@ impl PeerService {
         roster: &Arc<Roster<KvMachine>>,
         group: &Arc<Group>,
         members: &Arc<MemberView>,
+        releases: &Arc<ReleaseCheck>,
     ) -> PeerService {
-        PeerService { roster: Arc::clone(roster), group: Arc::clone(group), members: Arc::clone(members) }
+        PeerService {
+            roster: Arc::clone(roster),
+            group: Arc::clone(group),
+            members: Arc::clone(members),
+            releases: Arc::clone(releases),
+        }
     }
 }
 
@@ -68,6 +76,9 @@ impl KvMeeting for PeerService {
         MeetRequest { question, to, caller }: MeetRequest,
     ) -> Result<Acquaintance, Status> {
         let request = question.unwrap_or_default();
+        if let Some(node) = caller.as_ref().and_then(|caller| caller.node.as_ref()) {
+            self.releases.check(node)?;
+        }
         let caller = caller.map(introduction::decode).transpose().map_err(Status::invalid_argument)?;
         let question = Question {
             start: Start::decode(&request.start),
@@ -107,12 +118,6 @@ impl KvPeer for PeerService {
             self.group.transfer_leadership(&[NodeId(request.from)]);
         }
         Ok(EndTermResponse {})
-    }
-
-    /// The leader records a directory by what its own question finds, so this only makes it ask.
-    fn replace(&self, _: &CallContext, _: ReplaceRequest) -> Result<ReplaceResponse, Status> {
-        self.roster.ask_soon();
-        Ok(ReplaceResponse {})
     }
 
     fn dispatch(&self, _: &str) -> Dispatch {

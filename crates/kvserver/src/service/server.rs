@@ -6,7 +6,7 @@ mod tests;
 use std::time::Duration;
 
 use fiber_rpc::typed::TypedOutgoing;
-use fiber_rpc::{CallContext, Code, Dispatch, Status};
+use fiber_rpc::{CallContext, Dispatch, Status};
 use fiber_runtime::time;
 use kv_config::Settings;
 use kv_node::group::{Forwarding, RequestOptions};
@@ -73,43 +73,6 @@ impl KvService {
             None => self.route_counted(batch, tag(cx, SHARD).unwrap_or(FIRST_SHARD), options),
         }
     }
-
-    /// Answers the whole batch within `room` bytes, as callers of the last release expect it.
-    /// Requests whose answers would not fit are not started.
-    fn answer_all(
-        &self,
-        cx: &CallContext,
-        batch: &[Request],
-        options: RequestOptions,
-        room: usize,
-    ) -> Vec<Answer> {
-        let mut answers: Vec<Answer> = Vec::with_capacity(batch.len());
-        let mut left = room;
-        while answers.len() < batch.len() {
-            let rest = &batch[answers.len()..];
-            let expected = match &rest[0] {
-                Request::Write(command) => {
-                    command.write.returned_key().map_or(0, |key| self.group.store.view().length(key))
-                }
-                Request::Read(_) => 0,
-            };
-            if expected + 64 > left {
-                answers.push(Err(too_long()));
-                continue;
-            }
-            let some = self.execute_some(cx, rest, RequestOptions { reply_bytes: left, ..options });
-            answers.extend(some.into_iter().map(|answer| {
-                let is_read = matches!(answer, Ok(Response::Read(_)));
-                let bytes = answer_bytes(&answer);
-                if is_read && bytes > left {
-                    return Err(too_long());
-                }
-                left = left.saturating_sub(bytes);
-                answer
-            }));
-        }
-        answers
-    }
 }
 
 /// How the batch of a call is executed.
@@ -155,10 +118,7 @@ impl proto::Kv for KvService {
         let options = options(&self.config.settings, cx, &request);
         let room = self.config.settings.reply_bytes();
         let answers = self.traced(&request, batch.iter().map(names::of_request), || {
-            if request.reply_bytes == 0 {
-                return self.answer_all(cx, &batch, options, room);
-            }
-            let reply_bytes = options.reply_bytes.min(room);
+            let reply_bytes = if options.reply_bytes == 0 { room } else { options.reply_bytes.min(room) };
             let mut answers = self.execute_some(cx, &batch, RequestOptions { reply_bytes, ..options });
             cut(&mut answers, room);
             answers
@@ -176,18 +136,6 @@ impl proto::Kv for KvService {
 
     fn dispatch(&self, method: &str) -> Dispatch {
         if method == "Status" { Dispatch::Inline } else { Dispatch::Fiber }
-    }
-}
-
-impl proto::KvScan for KvService {
-    fn page(&self, cx: &CallContext, request: proto::PageRequest) -> Result<proto::PageResponse, Status> {
-        let deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
-        let forwarding = forwarding(&self.config.settings, !request.forward);
-        let options = RequestOptions::new(deadline, 1, read_mode(request.read_mode), forwarding);
-        match self.scanner.scan_keys(request.position, request.limit, options) {
-            Ok(page) => Ok(proto::PageResponse { keys: page.keys, next: page.next.unwrap_or(0) }),
-            Err(error) => Err(Status::new(Code::Unavailable, error.to_string())),
-        }
     }
 }
 

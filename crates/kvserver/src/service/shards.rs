@@ -19,8 +19,8 @@ use kv_protocol::command::reply::Types;
 use kv_protocol::command::{self, ReadOutcome, Request, Response, decode_requests};
 use kv_protocol::slots;
 use kv_protocol::wire::proto::{
-    ExecuteRequest, KvOwners, KvRelay, KvShards, NoticesRequest, NoticesResponse, ReceiptsRequest,
-    ReceiptsResponse, RelayRequest, RelayResponse, ShardPage, ShardsRequest, ShardsResponse,
+    ExecuteRequest, KvOwners, KvRelay, KvShards, ReceiptsRequest, ReceiptsResponse, RelayRequest,
+    RelayResponse, ShardPage, ShardsRequest, ShardsResponse,
 };
 use kv_store::keyspace::relay::{Answer, Question};
 use serde::Serialize;
@@ -99,13 +99,6 @@ impl KvShards for ShardsService {
         Ok(ReceiptsResponse {
             answers: answers.map(|it| encode_answers(&it, Types::All)).unwrap_or_default(),
         })
-    }
-
-    fn notices(&self, cx: &CallContext, request: NoticesRequest) -> Result<NoticesResponse, Status> {
-        let NoticesRequest { after, wants_changes, wait_ms } = request;
-        let response =
-            self.fetch(cx, RelayRequest { after, wants_changes, wait_ms, ..RelayRequest::default() })?;
-        Ok(NoticesResponse { notices: response.notices, until: response.until })
     }
 }
 

@@ -19,7 +19,7 @@
 //! Nodes advertise their addresses with the probes that measure the round trip. An address in each
 //! message would cost every write, and would not find a learner that has moved, which sends nothing
 //! unasked. kvserver uses the same address book. It confirms which process has a member's data
-//! directory, and so also finds a peer that advertises nothing, as releases up to 0.5.0 do.
+//! directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

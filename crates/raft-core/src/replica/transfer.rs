@@ -1,9 +1,8 @@
 //! Sends a snapshot to a peer, with a window of chunks in flight.
 //!
 //! A *burst* sends consecutive chunks, each on a fiber of its own, while the answers keep up. If a
-//! chunk is lost, the burst ends, and the next one begins at the byte that the receiver wants. A
-//! receiver of an older release drops chunks that overtake others. The window shrinks then, down to
-//! one chunk.
+//! chunk is lost, the burst ends, and the next one begins at the byte that the receiver wants, with
+//! a window of one chunk.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

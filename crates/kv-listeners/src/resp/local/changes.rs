@@ -65,7 +65,6 @@ impl<'a> Reading<'a> {
             ),
         };
         let feed = server.node.change_feed();
-        feed.check_version()?;
         let deadline = time::now() + server.timeouts.request();
         let cursor = match given {
             Some(cursor) => cursor,

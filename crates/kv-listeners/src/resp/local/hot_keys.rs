@@ -63,7 +63,6 @@ fn reply(
     user: &User,
 ) -> Result<Reply, ErrorLine> {
     let plan = (subcommand == Subcommand::Start).then(|| parse(server, words)).transpose()?;
-    server.node.change_feed().check_version()?;
     if server.node.lacks_slot_map() {
         return Err(NO_SLOT_MAP);
     }
@@ -101,11 +100,7 @@ fn order_all(server: &ServerState, order: Order) -> Result<Vec<Report>, String> 
             Ok(answer) => {
                 reports.extend(serde_json::from_str::<Option<Report>>(&answer.lines).ok().flatten())
             }
-            Err(Silence::Older) => {
-                return Err(format!(
-                    "ERR this command needs a newer release on all nodes, and {node} runs an older one"
-                ));
-            }
+            Err(Silence::Refused) => return Err(node.error(Silence::Refused)),
             Err(Silence::Down | Silence::Unreachable) => {}
         }
     }

@@ -104,8 +104,8 @@ impl Order {
                     leaders += answer.count;
                     continue;
                 }
-                (Err(Silence::Down), _) | (Err(Silence::Older), Order::End) => continue,
-                (Err(Silence::Older), _) => format!("{node} runs a release that pauses only by itself"),
+                (Err(Silence::Down), _) | (Err(Silence::Refused), Order::End) => continue,
+                (Err(Silence::Refused), _) => format!("{node} runs a release that pauses only by itself"),
                 (Err(Silence::Unreachable), _) => format!("{node} does not answer"),
             };
             return Err(format!("ERR {rest}. The command has taken effect at the other nodes").into());

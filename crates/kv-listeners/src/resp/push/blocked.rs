@@ -53,8 +53,6 @@ pub(in crate::resp) struct Mail {
     /// The newest event, with the index of its entry: a reply, or empty for "ask again".
     pub(in crate::resp) event: Option<(u64, Bytes)>,
     pub(in crate::resp) end: Option<End>,
-    /// The reply may have been among events that this node has missed.
-    pub(in crate::resp) has_gap: bool,
 }
 
 impl Mailbox {
@@ -128,10 +126,6 @@ impl Blocked {
         if let Some(mailbox) = mailbox {
             mailbox.news.notify_one();
         }
-    }
-
-    pub(in crate::resp) fn note_gap(&self) {
-        self.all().iter().for_each(|mailbox| mailbox.put(|mail| mail.has_gap = true));
     }
 
     pub(in crate::resp) fn wake_all(&self) {

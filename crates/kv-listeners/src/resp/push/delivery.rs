@@ -123,7 +123,7 @@ impl Delivery {
                     self.subscriptions
                         .disconnect("this node has fallen behind the log, and messages are missing");
                     self.tracking_table.invalidate_all();
-                    self.blocked.note_gap();
+                    self.blocked.wake_all();
                     registration.end(None);
                 }
             }

@@ -151,9 +151,7 @@ impl Registrar {
         let mut grant_guard = GrantGuard(registration, Some(grant));
         let answer = self.ask(registration, call, deadline);
         let holds = match &answer {
-            Err(Error::NotExecuted { reason: Refusal::Overloaded | Refusal::DeadlineExceeded, .. }) => {
-                grant.keeps_replies
-            }
+            Err(Error::NotExecuted { reason: Refusal::Overloaded | Refusal::DeadlineExceeded, .. }) => true,
             Ok(Reply::Null) | Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }) => false,
             Ok(_) | Err(_) => true,
         };
@@ -199,8 +197,8 @@ impl Registrar {
             presence("open", [node, former, self.node.store().receipts.base()].map(number)),
             deadline,
         )?;
-        let [id, index, ref rest @ ..] = numbers(&reply)[..] else { return Err(unexpected(&reply)) };
-        let grant = Grant { id, index, keeps_replies: !rest.is_empty() };
+        let [id, index, _] = numbers(&reply)[..] else { return Err(unexpected(&reply)) };
+        let grant = Grant { id };
         if registration.shard.is_some() {
             self.relay.begin_relay(registration, index);
         }
@@ -281,9 +279,6 @@ impl Registrar {
     /// They have those up to the entry `known`. Returns the next such index.
     fn poll(&self, registration: &Registration, known: u64, deadline: Instant) -> Result<u64, Error> {
         let grant = self.open(registration, deadline)?;
-        if !grant.keeps_replies {
-            return self.renew(registration, deadline);
-        }
         let delivered = registration.delivered.lock().unwrap_or(self.node.store().apply_events.published());
         let request_ids = registration.received.lock(|all| all[..all.len().min(CONFIRMATIONS)].to_vec());
         let arguments = [grant.id, known.max(delivered)].into_iter().chain(request_ids.iter().copied());

@@ -52,10 +52,6 @@ pub(in crate::resp) struct Registration {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::resp) struct Grant {
     pub(in crate::resp) id: u64,
-    /// No later entry serves a request under an earlier grant.
-    pub(in crate::resp) index: u64,
-    /// False beside a member of 0.3.0.
-    pub(in crate::resp) keeps_replies: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -215,13 +211,8 @@ impl Relayed {
             return false;
         }
         self.promised = covered;
-        if response.cluster == 0 {
-            // A leader of 0.3.0 has no use for the names.
-            self.known = version;
-        } else {
-            self.known = response.interest_version.unwrap_or(0);
-            self.cluster = response.cluster;
-        }
+        self.known = response.interest_version.unwrap_or(0);
+        self.cluster = response.cluster;
         true
     }
 }

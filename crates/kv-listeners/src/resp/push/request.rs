@@ -15,10 +15,10 @@ use bytes::Bytes;
 use fiber_runtime::sync::Notify;
 use fiber_runtime::time;
 use kv_node::shards::Port;
-use kv_protocol::command::{Call, Error, Program, Refusal, Reply};
+use kv_protocol::command::{Call, Error, Refusal, Reply};
 use kv_protocol::slots::{Redirect, ShardId};
+use kv_store::redis::Needs;
 use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, decode_reply, encode_reply};
-use kv_store::redis::{Needs, borrow, give_back};
 
 use super::blocked::{End, Mailbox};
 use super::departures;
@@ -53,8 +53,6 @@ enum State {
     InDoubt(Grant),
     /// It has waited after the entry with this index.
     Blocked(Grant, u64),
-    /// A leader that keeps no replies has served it, so the log will have an event.
-    Served(Grant),
 }
 
 /// What the node wants of the leader.
@@ -96,7 +94,7 @@ impl State {
     fn grant(self) -> Option<Grant> {
         match self {
             State::Free => None,
-            State::InDoubt(grant) | State::Blocked(grant, _) | State::Served(grant) => Some(grant),
+            State::InDoubt(grant) | State::Blocked(grant, _) => Some(grant),
         }
     }
 }
@@ -222,27 +220,13 @@ impl BlockingRequest {
         self.turn_to(self.registration.shard);
         loop {
             let stopped = Err(Error::refused(Refusal::Stopping));
-            let answer = match self.run(None, &mut sleep).unwrap_or(stopped) {
-                Ok(Reply::Error(error)) if error.starts_with("ERR unknown command") => self.push_back(reply),
-                answer => answer,
-            };
+            let answer = self.run(None, &mut sleep).unwrap_or(stopped);
             if self.registrar.stop.has_begun() || matches!(answer, Ok(_) | Err(Error::OutcomeUnknown { .. }))
             {
                 return answer;
             }
             self.registrar.stop.sleep(FULL_PAUSE);
         }
-    }
-
-    /// Gives back what the request has taken, through a leader of 0.3.0. It is not safe to retry
-    /// after an unknown outcome.
-    fn push_back(&self, reply: &Reply) -> Answer {
-        let Some(words) = give_back::push_command(&borrow(&self.call.words), reply) else {
-            return Ok(Reply::Error("ERR the leader runs an older release".into()));
-        };
-        let push = Program::Single(Call { database: self.call.database, words });
-        let deadline = time::now() + self.registrar.timeouts.request();
-        self.registrar.node.run_one(push, deadline)
     }
 
     fn end(&self, has_timed_out: bool) -> Option<End> {
@@ -279,31 +263,26 @@ impl BlockingRequest {
     /// Returns the reply, if the log has brought it.
     fn read_event(&mut self) -> Option<Reply> {
         let (index, event) = self.mailbox.mail.lock(|mail| mail.event.take())?;
-        let grant = self.state.grant()?;
         match self.state {
             State::Blocked(_, after) if index <= after => return None,
             // The event may be older than the request. The leader knows the outcome.
-            State::InDoubt(_) if grant.keeps_replies => return None,
-            _ => {}
+            State::InDoubt(_) => return None,
+            State::Free => return None,
+            State::Blocked(..) => {}
         }
         if let Some(reply) = decode_reply(event) {
-            return Some(self.finish(grant, reply));
+            return Some(self.finish(reply));
         }
         self.must_ask = true;
-        if !grant.keeps_replies {
-            self.state = State::Free;
-        }
         None
     }
 
-    fn finish(&mut self, grant: Grant, reply: Reply) -> Reply {
+    fn finish(&mut self, reply: Reply) -> Reply {
         assert!(self.taken.is_none(), "ticket {} is served twice", self.number);
         self.state = State::Free;
         self.set_since(None);
         if self.writes {
-            if grant.keeps_replies {
-                self.registration.confirm(self.number);
-            }
+            self.registration.confirm(self.number);
             if !matches!(reply, Reply::Error(_)) {
                 self.taken = Some(reply.clone());
             }
@@ -334,19 +313,14 @@ impl BlockingRequest {
             return self.registrar.open(&self.registration, deadline).map(|_| None);
         };
         let Some(former) = self.state.grant() else { return self.ask(grant, deadline) };
-        if former != grant && !former.keeps_replies {
-            return self.search_log(grant, deadline).map(|()| None);
-        }
         let must_ask = self.must_ask || former != grant || matches!(self.state, State::InDoubt(_));
-        if must_ask && former.keeps_replies && end <= Some(End::Timeout) {
+        if must_ask && end <= Some(End::Timeout) {
             return self.ask(grant, deadline);
         }
-        if end.is_some() && self.state != State::Served(grant) {
+        if end.is_some() {
             return self.cancel(grant, deadline);
         }
-        // A leader that keeps no replies would take a second request for another client.
-        let period = self.period.filter(|_| end.is_none() && grant.keeps_replies);
-        let ask_at = period.map(|period| time::now() + period);
+        let ask_at = self.period.map(|period| time::now() + period);
         sleep(&self.mailbox.news, wake_at.into_iter().chain(ask_at).min());
         self.must_ask |= ask_at.is_some_and(|ask_at| time::now() >= ask_at);
         Ok(None)
@@ -354,7 +328,6 @@ impl BlockingRequest {
 
     /// Has the leader execute the command, and keep it if it finds nothing.
     fn ask(&mut self, grant: Grant, deadline: Instant) -> Result<Option<Reply>, Error> {
-        self.mailbox.mail.lock(|mail| mail.has_gap = false);
         self.state = State::InDoubt(grant);
         let [id, request_id] = number_words([grant.id, self.number]);
         let (name, argument) = match &self.purpose {
@@ -393,17 +366,15 @@ impl BlockingRequest {
                 return refused.map(Some);
             }
         };
-        match (parts.pop(), parts.pop()) {
-            (Some(reply), None) => Ok(Some(self.finish(grant, reply))),
-            (Some(Reply::Array(words)), Some(Reply::Integer(since))) => {
-                // A leader of 0.3.0 sends no index.
-                let index = if let [Reply::Integer(index)] = parts[..] { index as u64 } else { 0 };
+        match (parts.pop(), parts.pop(), parts.pop()) {
+            (Some(reply), None, None) => Ok(Some(self.finish(reply))),
+            (Some(Reply::Array(words)), Some(Reply::Integer(since)), Some(Reply::Integer(index))) => {
                 if !words.is_empty() {
                     let word = |word| if let Reply::Bulk(word) = word { Some(word) } else { None };
                     let words = words.into_iter().filter_map(word).collect();
                     self.call = Arc::new(Call { database: self.call.database, words });
                 }
-                self.state = State::Blocked(grant, index);
+                self.state = State::Blocked(grant, index as u64);
                 self.set_since(Some(since as u64));
                 self.must_ask = false;
                 self.is_accepted = true;
@@ -419,29 +390,12 @@ impl BlockingRequest {
         self.must_ask = false;
         let call = blocking::presence("cancel", number_words([grant.id, self.number]));
         match self.registrar.ask_under(&self.registration, grant, call, deadline) {
-            Ok(Reply::Array(mut kept)) => return Ok(kept.pop().map(|reply| self.finish(grant, reply))),
-            Ok(Reply::Integer(0)) if !grant.keeps_replies && self.is_accepted => {
-                self.state = State::Served(grant)
-            }
-            Ok(Reply::Integer(was_blocked)) if was_blocked == 1 || grant.keeps_replies => {
-                self.state = State::Free
-            }
+            Ok(Reply::Array(mut kept)) => return Ok(kept.pop().map(|reply| self.finish(reply))),
+            Ok(Reply::Integer(_)) => self.state = State::Free,
             Err(error @ Error::NotExecuted { .. }) => return Err(error),
             _ => self.registration.end(Some(grant)),
         }
         Ok(None)
-    }
-
-    /// Finds out what a leader that keeps no replies has done under an earlier registration.
-    fn search_log(&mut self, grant: Grant, deadline: Instant) -> Result<(), Error> {
-        self.registrar.relay.await_delivery(&self.registration, grant.index, deadline)?;
-        let (has_event, has_gap) = self.mailbox.mail.lock(|mail| (mail.event.is_some(), mail.has_gap));
-        if has_event {
-            return Ok(());
-        }
-        self.state = State::Free;
-        self.must_ask = true;
-        if has_gap && self.writes { Err(unknown("this node has fallen behind the log")) } else { Ok(()) }
     }
 
     /// Chooses the shard for the next request.

@@ -27,8 +27,8 @@ pub(in crate::resp) fn call_rolls(registrar: &Arc<Registrar>, other_nodes: &Othe
         let words: Vec<Bytes> = [REPORT.into()].into_iter().chain(shard).collect();
         let has_own = report(registrar, None, roll_call.deadline).is_ok();
         let answers = other_nodes.ask_all(|_| true, &words, roll_call.deadline);
-        // A node that lacks the question, or has failed, reports by itself before the deadline.
-        if has_own && !answers.iter().any(|(_, answer)| matches!(answer, Err(Silence::Older))) {
+        // A node whose report has failed reports by itself before the deadline.
+        if has_own && !answers.iter().any(|(_, answer)| matches!(answer, Err(Silence::Refused))) {
             roll_calls.settle(roll_call);
         }
     }

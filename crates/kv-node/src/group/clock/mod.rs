@@ -23,7 +23,6 @@ use kv_store::per_thread::PerThread;
 use raft_core::core::{Member, Term};
 
 use super::Group;
-use super::dialect::Dialect;
 use rule::{Facts, Moment, Setting, TOLERANCE_MS};
 
 /// Pause between two looks at the date, and between two comparisons while it is in doubt.
@@ -158,23 +157,15 @@ impl Group {
                 "the clock of the cluster jumps"
             );
         }
-        if facts.may_set_back {
-            self.set_log_back(term, deadline);
-        }
+        self.set_log_back(term, deadline);
         Ok(true)
     }
 
     fn gather_dates(&self, setting: Option<Setting>, until: Instant) -> Result<Facts, Error> {
         let members = self.replica().members();
         let votes = |id| members.get(id).is_some_and(Member::votes);
-        let is_upgraded = Dialect(self.versions.common_among(&members)).can_set_time_back();
-        let timeout = if is_upgraded {
-            self.leader_timeout()
-        } else {
-            self.config.election_timeout + self.round_trip() * 2
-        };
         let asked = self.moment();
-        let deadline = until.min(time::now() + timeout);
+        let deadline = until.min(time::now() + self.leader_timeout());
         let mut answers =
             self.host.dates(&members, setting.map_or(0, |setting| setting.time(asked)), deadline);
         if setting.is_none() {
@@ -187,24 +178,15 @@ impl Group {
             dates: votes(self.config.id).then_some(asked.date).into_iter().collect(),
             voters: members.members().iter().filter(|member| member.votes()).count(),
             log: self.store.summary().time,
-            may_set_back: is_upgraded,
         };
         while !rule::is_confirmed(&facts)
-            && let Some((id, date)) = answers.next()
+            && let Some((id, date_ms)) = answers.next()
         {
-            match date {
-                Some(date_ms) if votes(id) => {
-                    // The member has read its date at some time during the call.
-                    let took = self.moment().uptime - asked.uptime;
-                    facts.dates.push(asked.date.clamp(date_ms.saturating_sub(took), date_ms));
-                }
-                None if votes(id) => facts.voters -= 1,
-                _ => {}
+            if votes(id) {
+                // The member has read its date at some time during the call.
+                let took = self.moment().uptime - asked.uptime;
+                facts.dates.push(asked.date.clamp(date_ms.saturating_sub(took), date_ms));
             }
-        }
-        if !is_upgraded {
-            // A voter that has not answered may be an older one, which never will.
-            facts.voters = facts.voters.min((2 * facts.dates.len()).saturating_sub(1));
         }
         Ok(facts)
     }

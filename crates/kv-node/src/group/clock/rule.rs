@@ -35,12 +35,10 @@ pub(super) struct Facts {
     pub(super) now: Moment,
     /// The dates of the voters that have answered, that of the leader included.
     pub(super) dates: Vec<u64>,
-    /// The number of voters, without those whose release reports no date.
+    /// The number of voters.
     pub(super) voters: usize,
     /// The time of the log.
     pub(super) log: u64,
-    /// Whether all members understand an entry that sets the time of the log back.
-    pub(super) may_set_back: bool,
 }
 
 /// The clock of a leader, for one term.
@@ -80,7 +78,7 @@ impl Setting {
 /// Returns the clock of a leader after a comparison. `before` is `None` at the start of a term, and
 /// so is the result as long as no majority has answered.
 pub(super) fn decide(before: Option<Setting>, facts: &Facts) -> Option<Setting> {
-    let Facts { now, log, .. } = *facts;
+    let now = facts.now;
     let running = before.map(|before| before.running.at(now));
     let Some(mut time) = agreed(running, facts) else {
         return before.map(|before| Setting { jump: None, ..before });
@@ -91,14 +89,10 @@ pub(super) fn decide(before: Option<Setting>, facts: &Facts) -> Option<Setting> 
         let same = before.and_then(|before| before.jump).filter(|jump| is_near(jump.at(now), time));
         let since = same.unwrap_or(from_now(time));
         let delay = if time > running { FORWARD_DELAY_MS } else { BACKWARD_DELAY_MS };
-        if now.uptime.saturating_sub(since.uptime) < delay || (time < running && !facts.may_set_back) {
+        if now.uptime.saturating_sub(since.uptime) < delay {
             time = running;
             jump = Some(since);
         }
-    }
-    // No key would expire while the time of the log stands still.
-    if !facts.may_set_back && is_ahead(log, time) {
-        time = log;
     }
     Some(Setting { running: from_now(time), jump })
 }

@@ -8,7 +8,7 @@ const DAY: i64 = 86_400_000;
 /// The facts `uptime` after [`REAL`]. `errors` are those of the dates, the leader's first.
 fn facts(uptime: u64, errors: &[i64], voters: usize) -> Facts {
     let dates: Vec<u64> = errors.iter().map(|error| (REAL + uptime).strict_add_signed(*error)).collect();
-    Facts { now: Moment { uptime, date: dates[0] }, dates, voters, log: REAL - 5000, may_set_back: true }
+    Facts { now: Moment { uptime, date: dates[0] }, dates, voters, log: REAL - 5000 }
 }
 
 /// Compares, and returns the error of the clock.
@@ -61,15 +61,8 @@ fn the_clock_jumps_when_the_dates_have_stayed_elsewhere() {
 }
 
 #[test]
-fn a_log_that_is_ahead_runs_on_until_all_members_can_set_it_back() {
-    let shifted =
-        |uptime, may_set_back| Facts { log: REAL + DAY as u64, may_set_back, ..facts(uptime, &[0], 1) };
-    assert_eq!(compare(&mut None, &shifted(0, true)), 0);
-    let mut setting = None;
-    for uptime in [0, 500, 60_000] {
-        assert_eq!(compare(&mut setting, &shifted(uptime, false)), DAY);
-    }
-    assert_eq!(compare(&mut setting, &shifted(60_500, true)), 0);
+fn a_log_that_is_ahead_does_not_move_the_clock() {
+    assert_eq!(compare(&mut None, &Facts { log: REAL + DAY as u64, ..facts(0, &[0], 1) }), 0);
 }
 
 /// Dates jump, voters fall silent and leaders change. First a minority has wrong dates, then any

@@ -45,9 +45,6 @@ struct Waiting {
     has_failed: bool,
 }
 
-/// The outcomes of the entries of a batch; `None` if it has no entry.
-type Decided = Result<Option<Vec<Outcome>>, JobError>;
-
 impl Replies {
     pub(super) fn new(liveness: &Arc<Liveness>) -> Arc<Replies> {
         Arc::new(Replies { waiting: Spin::default(), liveness: Arc::clone(liveness) })
@@ -67,7 +64,7 @@ impl Replies {
     pub(super) fn add(&self, batch: Executed) {
         #[cfg(test)]
         if crate::group::tests::REPLIES_EARLY.get() {
-            return batch.jobs.into_iter().for_each(|job| job.finish(Ok(End::Committed(&[]))));
+            return batch.jobs.into_iter().for_each(|job| job.finish(Ok(End::Committed)));
         }
         self.waiting.lock(|waiting| waiting.batches.push_back(batch));
         self.answer_decided();
@@ -75,13 +72,8 @@ impl Replies {
 
     /// Answers the jobs of the oldest batches, as far as the log has decided them.
     pub(super) fn answer_decided(&self) {
-        while let Some((batch, decided)) = self.waiting.lock(|waiting| waiting.take_oldest(&self.liveness)) {
+        while let Some((batch, end)) = self.waiting.lock(|waiting| waiting.take_oldest(&self.liveness)) {
             drop(batch.write_batches);
-            let end = match &decided {
-                Ok(Some(outcomes)) => Ok(End::Committed(outcomes)),
-                Ok(None) => Ok(End::Unconfirmed(batch.next.term)),
-                Err(error) => Err(error.clone()),
-            };
             batch.jobs.into_iter().for_each(|job| job.finish(end.clone()));
         }
     }
@@ -89,18 +81,18 @@ impl Replies {
 
 impl Waiting {
     /// Takes the oldest batch, if it is decided.
-    fn take_oldest(&mut self, liveness: &Liveness) -> Option<(Executed, Decided)> {
+    fn take_oldest(&mut self, liveness: &Liveness) -> Option<(Executed, Result<End, JobError>)> {
         let oldest = self.batches.front_mut()?;
         let pipeline = Some(oldest.pipeline);
         assert!(self.failed_pipeline <= pipeline, "pipeline {pipeline:?} follows {:?}", self.failed_pipeline);
         liveness.note_awaited(oldest.next.index - 1);
         let decided = match &mut oldest.appending {
-            Some(appending) => appending.try_wait()?.map(Some).map_err(|error| match error {
+            Some(appending) => appending.try_wait()?.map(|_| End::Committed).map_err(|error| match error {
                 ProposeError::Overloaded => JobError::Again,
                 error => JobError::Final(from_propose(&error)),
             }),
             None if self.failed_pipeline == pipeline => Err(JobError::Again),
-            None => Ok(None),
+            None => Ok(End::Unconfirmed(oldest.next.term)),
         };
         if decided.is_err() {
             self.failed_pipeline = pipeline;

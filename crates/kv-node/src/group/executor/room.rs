@@ -7,7 +7,6 @@ use kv_protocol::command::effect::Effect;
 
 use super::{Executor, IDLE, JobBatch, PAUSE};
 use crate::group::Group;
-use crate::group::dialect::Dialect;
 use crate::group::eviction::{Evicted, Policy, Pool};
 use crate::group::operation::BackgroundTask;
 use crate::group::options::RequestOptions;
@@ -29,8 +28,8 @@ impl Room {
     }
 
     /// Takes the settings for a batch.
-    pub(super) fn begin(&mut self, group: &Group, dialect: Dialect) {
-        let policy = group.memory.policy_at(dialect);
+    pub(super) fn begin(&mut self, group: &Group) {
+        let policy = group.memory.policy();
         if policy != self.policy() {
             self.pool = policy.map(Pool::new);
         }
@@ -44,7 +43,7 @@ impl Executor<'_> {
     pub(super) fn continue_eviction(&mut self, is_idle: bool) {
         let group = self.group;
         let has_new_settings = || {
-            let policy = group.memory.policy_at(group.versions.dialect());
+            let policy = group.memory.policy();
             policy.is_some()
                 && (policy, group.memory.enforced_limit()) != (self.room.policy(), self.room.limit)
         };
@@ -117,11 +116,9 @@ impl JobBatch<'_> {
         if evicted.keys == 0 || self.write_batch.stopped().is_some() {
             return None;
         }
-        if self.dialect.marks_evictions() {
-            self.write_batch.annotate(Effect::Evictions);
-        }
+        self.write_batch.annotate(Effect::Evictions);
         self.group.memory.note_evicted(evicted.keys as u64);
-        self.append(None, || false);
+        self.append(|| false);
         Some(evicted)
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use fiber_rpc::trace::TraceContext;
-use kv_protocol::command::{Error, Origin, Outcome};
+use kv_protocol::command::{Error, Origin};
 use raft_core::core::Term;
 
 use super::JobBatch;
@@ -25,7 +25,7 @@ pub(in crate::group) trait Task: Send {
     fn run(&mut self, batch: &mut JobBatch<'_>) -> bool;
 
     /// Sends the answers, or why there are none.
-    fn finish(self: Box<Self>, end: Result<End<'_>, JobError>);
+    fn finish(self: Box<Self>, end: Result<End, JobError>);
 }
 
 /// What the executor must know before it runs a job.
@@ -36,8 +36,6 @@ pub(in crate::group) struct Head {
     pub(in crate::group) needs_lua: bool,
     pub(in crate::group) operations: usize,
     pub(in crate::group) payload_bytes: usize,
-    /// Whether its first operation [is opaque](crate::group::Operation::is_opaque).
-    pub(in crate::group) is_opaque: bool,
     pub(in crate::group) origin: Origin,
     pub(in crate::group) trace: Option<Box<TraceContext>>,
 }
@@ -52,9 +50,9 @@ pub(in crate::group) enum JobError {
 
 /// How a batch has ended well.
 #[derive(Clone, Copy)]
-pub(in crate::group) enum End<'a> {
-    /// Its entries are applied, with these outcomes if some are opaque.
-    Committed(&'a [Outcome]),
+pub(in crate::group) enum End {
+    /// Its entries are applied.
+    Committed,
     /// It has no entry, and all before it are applied. It was executed in this term.
     Unconfirmed(Term),
 }

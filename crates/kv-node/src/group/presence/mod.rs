@@ -23,9 +23,6 @@
 //! and `GIVEBACK` are safe to retry at any later leader. A node that has lost an answer opens a new
 //! registration first, which refuses the requests that are still in flight.
 //!
-//! Beside a member of 0.3.0 no reply is kept. The node then looks for it in the log, up to the
-//! index of its new registration.
-//!
 //! An offer costs a second commit. But a heartbeat shows only that a node was alive before the
 //! push, and a pop cannot be undone after a consumer group has read on.
 //!
@@ -82,11 +79,8 @@ pub(super) fn takes(call: &Call) -> bool {
 
 impl BlockedClients {
     /// `own_base` is [that](kv_store::keyspace::receipts::Receipts::base) of the leader's node.
-    pub(super) fn new(own_base: u64, can_keep_replies: bool) -> BlockedClients {
-        BlockedClients {
-            registrations: Registrations::new(own_base, can_keep_replies),
-            ..BlockedClients::default()
-        }
+    pub(super) fn new(own_base: u64) -> BlockedClients {
+        BlockedClients { registrations: Registrations::new(own_base), ..BlockedClients::default() }
     }
 
     pub(super) fn begin_batch(&mut self) {
@@ -128,11 +122,14 @@ impl BlockedClients {
         }
     }
 
-    /// Returns the registration and the index, and a third number if replies are kept. A node of
-    /// 0.3.0 sends no base.
+    /// Returns the registration and the index, and a 1, by which a node of 0.6.0 sees that replies are
+    /// kept.
     fn open(&mut self, write_batch: &mut WriteBatch<'_>, words: Words<'_>) -> redis::Result {
         let node = NodeId(number(words, 2)?);
-        let base = (words.len() > 4).then(|| number(words, 4)).transpose()?;
+        if words.len() < 5 {
+            return Err(redis::SYNTAX);
+        }
+        let base = number(words, 4)?;
         let former = number(words, 3)?;
         if self.registrations.has(former)
             && let Some(subscriber_counts) = write_batch.subscriber_counts_mut()
@@ -142,11 +139,7 @@ impl BlockedClients {
         }
         self.end_registration(write_batch, former);
         let registration = self.registrations.open(node, base);
-        let mut parts = vec![integer(registration), integer(write_batch.seen_revision())];
-        if self.registrations.keeps_replies(registration) {
-            parts.push(Reply::Integer(1));
-        }
-        Ok(Reply::Array(parts))
+        Ok(Reply::Array([registration, write_batch.seen_revision(), 1].map(integer).into()))
     }
 
     /// Returns the index, and then the index and the request ID of each event that the node lacks.
@@ -182,7 +175,7 @@ impl BlockedClients {
         }
         let undelivered = decode_reply(Bytes::copy_from_slice(words.get(3))).ok_or(redis::SYNTAX)?;
         let reply = give_back::execute(write_batch, words.tail(4), &undelivered);
-        Ok(self.answer(write_batch, registration, request_id, reply))
+        Ok(answer(write_batch, request_id, reply))
     }
 
     /// Returns `[reply]`, or `[index, since, words]` if the client is blocked. The node sends
@@ -228,7 +221,7 @@ impl BlockedClients {
                             takes = write_batch.effect_bytes() > 0,
                             "a blocking command is answered without waiting"
                         );
-                        return Ok(self.answer(write_batch, registration, request_id, reply));
+                        return Ok(answer(write_batch, request_id, reply));
                     }
                 }
                 State::Asleep
@@ -247,33 +240,6 @@ impl BlockedClients {
         self.queues
             .insert(request_id, Waiter { registration, turn, call: Call { database, words }, queues, state });
         Ok(Reply::Array(vec![integer(write_batch.seen_revision()), integer(turn.0), Reply::Array(shown)]))
-    }
-
-    /// Returns `[reply]`, and logs the reply if its command has changed something.
-    fn answer(
-        &self,
-        write_batch: &mut WriteBatch<'_>,
-        registration: u64,
-        request_id: u64,
-        reply: Reply,
-    ) -> Reply {
-        if write_batch.effect_bytes() > 0 {
-            self.log_reply(write_batch, registration, request_id, &reply);
-        }
-        Reply::Array(vec![reply])
-    }
-
-    /// Adds the reply to the entry that has the effects of its command.
-    fn log_reply(&self, write_batch: &mut WriteBatch<'_>, registration: u64, request_id: u64, reply: &Reply) {
-        let reply = encode_reply(reply);
-        if !self.registrations.keeps_replies(registration) {
-            write_batch.apply(Effect::Served { request_id, reply: &reply });
-        } else if reply.len() > MAX_VALUE_BYTES {
-            write_batch.stop(Stop::Effects);
-        } else {
-            let deadline = write_batch.time() + REPLY_TTL.as_millis() as u64;
-            write_batch.apply(Effect::Kept { request_id, reply: &reply, deadline });
-        }
     }
 
     fn end_registration(&mut self, write_batch: &mut WriteBatch<'_>, registration: u64) {
@@ -316,6 +282,25 @@ fn count_subscribers(write_batch: &mut WriteBatch<'_>, registration: u64, words:
         }
     }
     Ok(integer(write_batch.seen_revision()))
+}
+
+/// Returns `[reply]`, and logs the reply if its command has changed something.
+fn answer(write_batch: &mut WriteBatch<'_>, request_id: u64, reply: Reply) -> Reply {
+    if write_batch.effect_bytes() > 0 {
+        log_reply(write_batch, request_id, &reply);
+    }
+    Reply::Array(vec![reply])
+}
+
+/// Adds the reply to the entry that has the effects of its command.
+fn log_reply(write_batch: &mut WriteBatch<'_>, request_id: u64, reply: &Reply) {
+    let reply = encode_reply(reply);
+    if reply.len() > MAX_VALUE_BYTES {
+        write_batch.stop(Stop::Effects);
+    } else {
+        let deadline = write_batch.time() + REPLY_TTL.as_millis() as u64;
+        write_batch.apply(Effect::Kept { request_id, reply: &reply, deadline });
+    }
 }
 
 /// Returns `[reply]` if the state has a reply for the request ID.

@@ -35,7 +35,6 @@ pub(crate) struct Counts {
 pub(super) struct Registrations {
     all: BTreeMap<u64, Registration>,
     own_base: u64,
-    can_keep_replies: bool,
     now: u64,
     /// Four round trips, in ticks.
     slack: u64,
@@ -43,8 +42,8 @@ pub(super) struct Registrations {
 
 struct Registration {
     node: NodeId,
-    /// See [`Receipts::base`]. `None` for a node of 0.3.0.
-    base: Option<u64>,
+    /// See [`Receipts::base`].
+    base: u64,
     /// The tick of its last request.
     renewed: u64,
     /// It has missed an offer, and sent nothing since.
@@ -54,8 +53,8 @@ struct Registration {
 }
 
 impl Registrations {
-    pub(super) fn new(own_base: u64, can_keep_replies: bool) -> Registrations {
-        Registrations { own_base, can_keep_replies, ..Registrations::default() }
+    pub(super) fn new(own_base: u64) -> Registrations {
+        Registrations { own_base, ..Registrations::default() }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -74,7 +73,7 @@ impl Registrations {
         self.all.get_mut(&id).unwrap_or_else(|| panic!("lease {id} has ended"))
     }
 
-    pub(super) fn open(&mut self, node: NodeId, base: Option<u64>) -> u64 {
+    pub(super) fn open(&mut self, node: NodeId, base: u64) -> u64 {
         let id = random::any() >> 1 | 1;
         self.all.insert(
             id,
@@ -95,19 +94,15 @@ impl Registrations {
         assert!(removed.is_some(), "registration {id} ends twice");
     }
 
-    pub(super) fn keeps_replies(&self, id: u64) -> bool {
-        self.can_keep_replies && self.all[&id].base.is_some()
-    }
-
     /// Whether its node is the leader.
     pub(super) fn is_own(&self, id: u64) -> bool {
-        self.all[&id].base == Some(self.own_base)
+        self.all[&id].base == self.own_base
     }
 
     /// Whether its node is the leader, or has forwarded the batch with the request ID `forwarded`.
     pub(super) fn is_alive(&self, id: u64, forwarded: u64) -> bool {
-        let Some(base) = self.all[&id].base else { return false };
-        base == self.own_base || (self.can_keep_replies && Receipts::has_issued(base, forwarded))
+        let base = self.all[&id].base;
+        base == self.own_base || Receipts::has_issued(base, forwarded)
     }
 
     pub(super) fn is_unresponsive(&self, id: u64) -> bool {
@@ -115,16 +110,12 @@ impl Registrations {
     }
 
     pub(super) fn note_missed_offer(&mut self, id: u64, offered: u64) {
-        // A node that does not poll may renew its registration without getting the log.
-        let polls = self.keeps_replies(id);
         let registration = self.get_mut(id);
-        registration.is_unresponsive = !polls || registration.renewed <= offered + OFFER_TICKS / 2;
+        registration.is_unresponsive = registration.renewed <= offered + OFFER_TICKS / 2;
     }
 
     pub(super) fn note_news(&mut self, id: u64, index: u64, request_id: u64) {
-        if self.keeps_replies(id) {
-            self.get_mut(id).news.push_back([index, request_id]);
-        }
+        self.get_mut(id).news.push_back([index, request_id]);
     }
 
     /// Drops the news up to the entry `known`, and returns the rest.

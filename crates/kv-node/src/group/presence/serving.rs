@@ -13,7 +13,7 @@ use kv_store::redis::borrow;
 use kv_values::value::stream::Id;
 
 use super::queues::{Queue, QueueName, State};
-use super::{BlockedClients, Sockets, attempt, takes};
+use super::{BlockedClients, Sockets, attempt, log_reply, takes};
 
 /// The approximate size limit of an entry that is shared by events which change no key.
 const SHARED_ENTRY_BYTES: usize = 16 << 10;
@@ -73,12 +73,6 @@ impl BlockedClients {
             if !has_enough && (is_group || calls.iter().all(|call| only_discards(&call.words))) {
                 claims.extend(queue.offers.values().map(|request_id| (*request_id, name.clone())));
             }
-        }
-        // Without a kept reply, the node's own claim would take a second element.
-        if !claims.iter().all(|(request_id, _)| {
-            self.registrations.keeps_replies(self.queues.waiter(*request_id).registration)
-        }) {
-            return false;
         }
         for (request_id, queue) in &claims {
             tracing::debug!(
@@ -188,7 +182,7 @@ impl BlockedClients {
             write_batch.undo();
             return self.queues.set_state(request_id, State::Asleep);
         };
-        self.log_reply(write_batch, waiter.registration, request_id, &reply);
+        log_reply(write_batch, request_id, &reply);
         if write_batch.stopped().is_some() || !fits(write_batch) {
             // Its own request gets the error, or has keys evicted.
             write_batch.undo();

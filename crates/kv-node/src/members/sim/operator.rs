@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fiber_runtime::time;
 use kv_protocol::command::APPLICATION_VERSION;
-use kv_protocol::command::since::DIRECTORIES_SINCE;
+use kv_protocol::command::since::OLDEST_VERSION;
 use raft_core::core::{Member, Membership, NodeId, PROTOCOL, Standing};
 use raft_core::replica::{Origin, Replica};
 use raft_core::sim::SimDisk;
@@ -14,7 +14,7 @@ use raft_core::sim::rng::Rng;
 
 use super::machine::{Kept, Machine, notes_of};
 use super::world::{Journal, Process, World, lock};
-use crate::members::facts::{ids, is_majority};
+use crate::members::facts::{TRUE_INCARNATIONS, ids, is_majority};
 use crate::members::{Change, Conf, Host, Occasion, Question, change};
 
 /// The version of the application in release 0.2.0.
@@ -61,8 +61,7 @@ impl Operator {
     }
 
     /// Makes the directories as release 0.2.0 left them: the list may lack incarnations, or have
-    /// that of a replaced directory. Some nodes name the version of that release until they are
-    /// upgraded.
+    /// that of a replaced directory. Some nodes run the previous release until they are upgraded.
     fn inherit(&mut self, nodes: &[NodeId]) {
         let directory = |id: NodeId| id.0 + 1;
         let has_none = self.rng.chance(0.5);
@@ -86,7 +85,7 @@ impl Operator {
             let disk = Arc::new(self.machines[id].disk.clone());
             Replica::prepare(origin, self.world.replica_config(*id), Journal::default(), disk).unwrap();
             if self.rng.chance(0.4) {
-                self.machine(*id).conf.application = VERSION_0_2;
+                self.machine(*id).conf.application = OLDEST_VERSION;
             }
         }
     }
@@ -242,7 +241,7 @@ impl Operator {
             return false;
         }
         let has_copies = kept.is_copy || self.machines[&id].shelf.iter().any(|other| other.is_copy);
-        if !has_copies && kept.members.application() >= DIRECTORIES_SINCE {
+        if !has_copies && kept.members.application() >= TRUE_INCARNATIONS {
             return false;
         }
         notes.count_start(id);

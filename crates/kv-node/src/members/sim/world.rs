@@ -306,8 +306,9 @@ impl Host for Process {
     /// It only saves time, so the simulation does without.
     fn end_term(&self, _: NodeId, _: Term, _: Instant) {}
 
-    /// No leader of version 0.2 is simulated.
-    fn ask_to_replace(&self, _: NodeId, _: Instant) {}
+    fn outdated_nodes(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
 }
 
 impl Transport for Wire {

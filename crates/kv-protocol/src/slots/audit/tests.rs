@@ -55,7 +55,6 @@ fn facts(world: &World) -> Facts {
     let witness = |(own, map): &(Ownership, Map)| Witness {
         own: own.clone(),
         rank: map.rank(),
-        is_upgraded: true,
         nodes: vec![String::new()],
         ..Witness::default()
     };

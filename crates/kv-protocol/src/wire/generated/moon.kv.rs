@@ -146,22 +146,6 @@ pub struct HealthEntry {
 }
 #[allow(missing_docs, unreachable_pub)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReplaceRequest {
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// Random number of its new data directory.
-    #[prost(uint64, tag = "2")]
-    pub incarnation: u64,
-    /// kv_protocol::command::APPLICATION_VERSION of its program.
-    #[prost(uint32, tag = "3")]
-    pub application: u32,
-}
-#[allow(missing_docs, unreachable_pub)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReplaceResponse {
-}
-#[allow(missing_docs, unreachable_pub)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EndTermRequest {
     /// The node that asks. It does not take part yet.
     #[prost(uint64, tag = "1")]
@@ -213,9 +197,6 @@ pub struct IntroduceResponse {
     /// Whether a node without data was asked to vote.
     #[prost(bool, tag = "9")]
     pub votes_without_data: bool,
-    /// Numbers of the present members, in ascending order.
-    #[prost(uint64, repeated, tag = "10")]
-    pub nodes: ::prost::alloc::vec::Vec<u64>,
     /// Whether the data directory of the node that asks is an older copy: it was started since.
     #[prost(bool, tag = "11")]
     pub is_outdated: bool,
@@ -231,9 +212,6 @@ pub struct IntroduceResponse {
     /// Number of the cluster; 0 if it has none yet.
     #[prost(fixed64, tag = "15")]
     pub number: u64,
-    /// Whether the node has no vote: it is a learner, or no member any more.
-    #[prost(bool, tag = "16")]
-    pub has_no_vote: bool,
 }
 #[allow(missing_docs, unreachable_pub)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -327,30 +305,6 @@ pub struct StandIn {
     pub last_index: u64,
 }
 #[allow(missing_docs, unreachable_pub)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PageRequest {
-    /// kv_protocol::command::position of the first key
-    #[prost(uint64, tag = "1")]
-    pub position: u64,
-    /// About how many keys.
-    #[prost(uint32, tag = "2")]
-    pub limit: u32,
-    /// Whether a receiver that does not lead sends the request on.
-    #[prost(bool, tag = "3")]
-    pub forward: bool,
-    #[prost(enumeration = "ReadMode", tag = "4")]
-    pub read_mode: i32,
-}
-#[allow(missing_docs, unreachable_pub)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PageResponse {
-    #[prost(bytes = "bytes", repeated, tag = "1")]
-    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Position of the next page; 0 after the last.
-    #[prost(uint64, tag = "2")]
-    pub next: u64,
-}
-#[allow(missing_docs, unreachable_pub)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExecuteRequest {
     /// kv_protocol::command::encode_requests
@@ -361,7 +315,7 @@ pub struct ExecuteRequest {
     pub no_forward: bool,
     /// About how many bytes of answers the caller wants. The reply then answers the first requests of the batch only, as
     /// many as fit; the others were not started. No answer at all means that the first one does not fit into a frame:
-    /// KvStream has it. 0, from callers that do not know this field, answers the whole batch.
+    /// KvStream has it. 0 asks for as many as fit into a frame.
     #[prost(uint64, tag = "3")]
     pub reply_bytes: u64,
     /// Time for executing the batch, if it is shorter than that for the whole call; 0 if it is not.
@@ -552,8 +506,8 @@ pub struct ReceiptsResponse {
     pub answers: ::prost::bytes::Bytes,
 }
 #[allow(missing_docs, unreachable_pub)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct NoticesRequest {
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RelayRequest {
     /// The last entry that the caller has the notices of.
     #[prost(uint64, tag = "1")]
     pub after: u64,
@@ -562,27 +516,7 @@ pub struct NoticesRequest {
     /// How long to wait if there are none.
     #[prost(uint64, tag = "3")]
     pub wait_ms: u64,
-}
-#[allow(missing_docs, unreachable_pub)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct NoticesResponse {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub notices: ::prost::bytes::Bytes,
-    /// The last entry that they cover.
-    #[prost(uint64, tag = "2")]
-    pub until: u64,
-}
-#[allow(missing_docs, unreachable_pub)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RelayRequest {
-    /// `after`, `wants_changes` and `wait_ms` are as in NoticesRequest.
-    #[prost(uint64, tag = "1")]
-    pub after: u64,
-    #[prost(bool, tag = "2")]
-    pub wants_changes: bool,
-    #[prost(uint64, tag = "3")]
-    pub wait_ms: u64,
-    /// The first request ID of the caller's blocked clients. With 0, it gets the notices for all nodes.
+    /// The first request ID of the caller's blocked clients.
     #[prost(fixed64, tag = "4")]
     pub reader: u64,
     /// The caller's channels and patterns: see kv-store's `keyspace/interest.rs`. If it is empty, the caller gets all messages.
@@ -647,7 +581,7 @@ impl MemberChange {
         }
     }
 }
-/// How the leader makes sure that reads get the newest data. Nodes of earlier releases ignore it, and ask a majority.
+/// How the leader makes sure that reads get the newest data.
 #[allow(missing_docs, unreachable_pub)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -864,124 +798,6 @@ impl<T: Kv> ::fiber_rpc::Service for KvServer<T> {
             _ => {
                 let _ = (cx, payload);
                 ::core::result::Result::Err(::fiber_rpc::Status::unknown_method("moon.kv.Kv", method))
-            }
-        }
-    }
-}
-/// Client of the service `moon.kv.KvScan`, over a channel or any other [`Caller`](::fiber_rpc::Caller).
-#[derive(Clone, Debug)]
-#[allow(unreachable_pub)]
-pub struct KvScanClient<C = ::fiber_rpc::Channel> {
-    caller: C,
-}
-#[allow(unreachable_pub, dead_code, clippy::result_large_err)]
-impl KvScanClient {
-    /// The channel that calls go over.
-    pub fn channel(&self) -> &::fiber_rpc::Channel {
-        &self.caller
-    }
-}
-#[allow(unreachable_pub, dead_code, clippy::result_large_err)]
-impl<C: ::fiber_rpc::Caller> KvScanClient<C> {
-    /// Calls go through this caller.
-    pub fn new(caller: C) -> Self {
-        Self { caller }
-    }
-    /// What calls go through.
-    pub fn caller(&self) -> &C {
-        &self.caller
-    }
-    /// Returns a page of keys in the order of their positions, from the leader.
-    pub fn page(
-        &self,
-        request: &PageRequest,
-        options: impl ::core::convert::Into<::fiber_rpc::CallOptions>,
-    ) -> ::core::result::Result<PageResponse, ::fiber_rpc::CallError> {
-        let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options);
-        ::fiber_rpc::typed::call(&self.caller, "moon.kv.KvScan", "Page", request, options)
-    }
-    /// As [`page`](Self::page), without waiting: the reply is waited for on what it returns.
-    pub fn page_async(
-        &self,
-        request: &PageRequest,
-        options: impl ::core::convert::Into<::fiber_rpc::CallOptions>,
-    ) -> ::fiber_rpc::client::PendingMessage<PageResponse>
-    where
-        C: ::core::clone::Clone,
-    {
-        let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options);
-        ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvScan", "Page", request, options)
-    }
-}
-/// Pages of keys for SCAN.
-#[allow(unreachable_pub)]
-pub trait KvScan: ::core::marker::Send + ::core::marker::Sync + 'static {
-    /// Returns a page of keys in the order of their positions, from the leader.
-    fn page(
-        &self,
-        cx: &::fiber_rpc::CallContext,
-        request: PageRequest,
-    ) -> ::core::result::Result<PageResponse, ::fiber_rpc::Status>;
-    /// Where a method runs; a fiber of its own unless overridden. `method` is its name in the .proto file.
-    fn dispatch(&self, method: &str) -> ::fiber_rpc::Dispatch {
-        let _ = method;
-        ::fiber_rpc::Dispatch::Fiber
-    }
-    /// Whether a method is interrupted when its caller has gone; it runs to its end unless
-    /// overridden. See [`Service::is_interruptible`](::fiber_rpc::Service::is_interruptible).
-    fn is_interruptible(&self, method: &str) -> bool {
-        let _ = method;
-        false
-    }
-}
-/// Makes a [`KvScan`] a [`Service`](::fiber_rpc::Service) that a server can take.
-#[derive(Clone, Debug)]
-#[allow(unreachable_pub)]
-pub struct KvScanServer<T>(T);
-#[allow(unreachable_pub, dead_code)]
-impl<T: KvScan> KvScanServer<T> {
-    /// Serves with this implementation.
-    pub fn new(implementation: T) -> Self {
-        Self(implementation)
-    }
-}
-#[allow(clippy::match_single_binding)]
-impl<T: KvScan> ::fiber_rpc::Service for KvScanServer<T> {
-    fn name(&self) -> &str {
-        "moon.kv.KvScan"
-    }
-    fn dispatch(&self, method: &str) -> ::fiber_rpc::Dispatch {
-        KvScan::dispatch(&self.0, method)
-    }
-    fn is_interruptible(&self, method: &str) -> bool {
-        KvScan::is_interruptible(&self.0, method)
-    }
-    fn descriptor(&self) -> ::core::option::Option<&'static ::fiber_rpc::reflection::Descriptor> {
-        static DESCRIPTOR: ::fiber_rpc::reflection::Descriptor = ::fiber_rpc::reflection::Descriptor {
-            file_descriptor_set: ::core::include_bytes!("moon.kv.Kv.descriptors"),
-            methods: &[
-                ::fiber_rpc::reflection::MethodDescriptor {
-                    name: "Page",
-                    kind: ::fiber_rpc::MethodKind::new(false, false),
-                    idempotent: false,
-                },
-            ],
-        };
-        ::core::option::Option::Some(&DESCRIPTOR)
-    }
-    fn call(
-        &self,
-        cx: &::fiber_rpc::CallContext,
-        method: &str,
-        payload: ::fiber_rpc::Bytes,
-    ) -> ::core::result::Result<::fiber_rpc::Bytes, ::fiber_rpc::Status> {
-        match method {
-            "Page" => ::fiber_rpc::typed::serve(payload, |request| {
-                KvScan::page(&self.0, cx, request)
-            }),
-            _ => {
-                let _ = (cx, payload);
-                ::core::result::Result::Err(::fiber_rpc::Status::unknown_method("moon.kv.KvScan", method))
             }
         }
     }
@@ -1666,27 +1482,6 @@ impl<C: ::fiber_rpc::Caller> KvPeerClient<C> {
         let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options);
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvPeer", "EndTerm", request, options)
     }
-    /// Asks the leader to record the new data directory of the caller.
-    pub fn replace(
-        &self,
-        request: &ReplaceRequest,
-        options: impl ::core::convert::Into<::fiber_rpc::CallOptions>,
-    ) -> ::core::result::Result<ReplaceResponse, ::fiber_rpc::CallError> {
-        let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options);
-        ::fiber_rpc::typed::call(&self.caller, "moon.kv.KvPeer", "Replace", request, options)
-    }
-    /// As [`replace`](Self::replace), without waiting: the reply is waited for on what it returns.
-    pub fn replace_async(
-        &self,
-        request: &ReplaceRequest,
-        options: impl ::core::convert::Into<::fiber_rpc::CallOptions>,
-    ) -> ::fiber_rpc::client::PendingMessage<ReplaceResponse>
-    where
-        C: ::core::clone::Clone,
-    {
-        let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options);
-        ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvPeer", "Replace", request, options)
-    }
 }
 /// What a node asks the others before it takes part in the cluster.
 #[allow(unreachable_pub)]
@@ -1703,12 +1498,6 @@ pub trait KvPeer: ::core::marker::Send + ::core::marker::Sync + 'static {
         cx: &::fiber_rpc::CallContext,
         request: EndTermRequest,
     ) -> ::core::result::Result<EndTermResponse, ::fiber_rpc::Status>;
-    /// Asks the leader to record the new data directory of the caller.
-    fn replace(
-        &self,
-        cx: &::fiber_rpc::CallContext,
-        request: ReplaceRequest,
-    ) -> ::core::result::Result<ReplaceResponse, ::fiber_rpc::Status>;
     /// Where a method runs; a fiber of its own unless overridden. `method` is its name in the .proto file.
     fn dispatch(&self, method: &str) -> ::fiber_rpc::Dispatch {
         let _ = method;
@@ -1757,11 +1546,6 @@ impl<T: KvPeer> ::fiber_rpc::Service for KvPeerServer<T> {
                     kind: ::fiber_rpc::MethodKind::new(false, false),
                     idempotent: false,
                 },
-                ::fiber_rpc::reflection::MethodDescriptor {
-                    name: "Replace",
-                    kind: ::fiber_rpc::MethodKind::new(false, false),
-                    idempotent: false,
-                },
             ],
         };
         ::core::option::Option::Some(&DESCRIPTOR)
@@ -1778,9 +1562,6 @@ impl<T: KvPeer> ::fiber_rpc::Service for KvPeerServer<T> {
             }),
             "EndTerm" => ::fiber_rpc::typed::serve(payload, |request| {
                 KvPeer::end_term(&self.0, cx, request)
-            }),
-            "Replace" => ::fiber_rpc::typed::serve(payload, |request| {
-                KvPeer::replace(&self.0, cx, request)
             }),
             _ => {
                 let _ = (cx, payload);
@@ -1834,7 +1615,7 @@ impl<C: ::fiber_rpc::Caller> KvMeetingClient<C> {
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvMeeting", "Meet", request, options)
     }
 }
-/// Takes the place of KvPeer.Introduce between nodes since version 0.3.
+/// What the nodes of a cluster tell each other about their data directories.
 #[allow(unreachable_pub)]
 pub trait KvMeeting: ::core::marker::Send + ::core::marker::Sync + 'static {
     /// Both nodes introduce themselves.
@@ -1952,7 +1733,7 @@ impl<C: ::fiber_rpc::Caller> KvLineageClient<C> {
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvLineage", "Ancestors", request, options)
     }
 }
-/// Since 0.4.0. Asked after KvMeeting, of a node whose cluster may come from a recovery.
+/// Asked after KvMeeting, of a node whose cluster may come from a recovery.
 #[allow(unreachable_pub)]
 pub trait KvLineage: ::core::marker::Send + ::core::marker::Sync + 'static {
     /// Serves `moon.kv.KvLineage.Ancestors`.
@@ -2179,7 +1960,7 @@ impl<C: ::fiber_rpc::Caller> KvProgramClient<C> {
         ::fiber_rpc::typed::server_streaming(&self.caller, "moon.kv.KvProgram", "Run", request, options)
     }
 }
-/// Commands of Redis clients that the first release did not have.
+/// Commands of Redis clients.
 #[allow(unreachable_pub)]
 pub trait KvProgram: ::core::marker::Send + ::core::marker::Sync + 'static {
     /// Executes the first programs of a batch in order, on the leader. The answers come in parts, to be put together. `batch` is kv_protocol::command::program::encode_programs, `answers` is encode_answers of the same module.
@@ -2554,7 +2335,7 @@ impl<C: ::fiber_rpc::Caller> KvClientsClient<C> {
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvClients", "Ask", request, options)
     }
 }
-/// The Redis clients of a node, for `CLIENT` commands at another one. Nodes before 0.4.0 do not have it.
+/// The Redis clients of a node, for `CLIENT` commands at another one.
 #[allow(unreachable_pub)]
 pub trait KvClients: ::core::marker::Send + ::core::marker::Sync + 'static {
     /// Serves `moon.kv.KvClients.Ask`.
@@ -2672,7 +2453,7 @@ impl<C: ::fiber_rpc::Caller> KvClockClient<C> {
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvClock", "Date", request, options)
     }
 }
-/// The dates of the members, from which the leader sets the clock of the cluster. Nodes before 0.3.0 do not have it.
+/// The dates of the members, from which the leader sets the clock of the cluster.
 #[allow(unreachable_pub)]
 pub trait KvClock: ::core::marker::Send + ::core::marker::Sync + 'static {
     /// Serves `moon.kv.KvClock.Date`.
@@ -2790,7 +2571,7 @@ impl<C: ::fiber_rpc::Caller> KvStateClient<C> {
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvState", "Hashes", request, options)
     }
 }
-/// The state hashes that members compare with each other. Nodes before 0.3.0 do not have it.
+/// The state hashes that members compare with each other.
 #[allow(unreachable_pub)]
 pub trait KvState: ::core::marker::Send + ::core::marker::Sync + 'static {
     /// Serves `moon.kv.KvState.Hashes`.
@@ -3033,29 +2814,8 @@ impl<C: ::fiber_rpc::Caller> KvShardsClient<C> {
         let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options);
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvShards", "Receipts", request, options)
     }
-    /// Returns messages, replies for blocked clients and changed keys, for the clients of another shard's node.
-    pub fn notices(
-        &self,
-        request: &NoticesRequest,
-        options: impl ::core::convert::Into<::fiber_rpc::CallOptions>,
-    ) -> ::core::result::Result<NoticesResponse, ::fiber_rpc::CallError> {
-        let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options);
-        ::fiber_rpc::typed::call(&self.caller, "moon.kv.KvShards", "Notices", request, options)
-    }
-    /// As [`notices`](Self::notices), without waiting: the reply is waited for on what it returns.
-    pub fn notices_async(
-        &self,
-        request: &NoticesRequest,
-        options: impl ::core::convert::Into<::fiber_rpc::CallOptions>,
-    ) -> ::fiber_rpc::client::PendingMessage<NoticesResponse>
-    where
-        C: ::core::clone::Clone,
-    {
-        let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options);
-        ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvShards", "Notices", request, options)
-    }
 }
-/// Shards. The texts are JSON: see kv-protocol's `wire/shards.rs`. Nodes before 0.3.0 do not have it.
+/// Shards. The texts are JSON: see kv-protocol's `wire/shards.rs`.
 #[allow(unreachable_pub)]
 pub trait KvShards: ::core::marker::Send + ::core::marker::Sync + 'static {
     /// Returns the Description of the receiver's shard.
@@ -3100,12 +2860,6 @@ pub trait KvShards: ::core::marker::Send + ::core::marker::Sync + 'static {
         cx: &::fiber_rpc::CallContext,
         request: ReceiptsRequest,
     ) -> ::core::result::Result<ReceiptsResponse, ::fiber_rpc::Status>;
-    /// Returns messages, replies for blocked clients and changed keys, for the clients of another shard's node.
-    fn notices(
-        &self,
-        cx: &::fiber_rpc::CallContext,
-        request: NoticesRequest,
-    ) -> ::core::result::Result<NoticesResponse, ::fiber_rpc::Status>;
     /// Where a method runs; a fiber of its own unless overridden. `method` is its name in the .proto file.
     fn dispatch(&self, method: &str) -> ::fiber_rpc::Dispatch {
         let _ = method;
@@ -3179,11 +2933,6 @@ impl<T: KvShards> ::fiber_rpc::Service for KvShardsServer<T> {
                     kind: ::fiber_rpc::MethodKind::new(false, false),
                     idempotent: false,
                 },
-                ::fiber_rpc::reflection::MethodDescriptor {
-                    name: "Notices",
-                    kind: ::fiber_rpc::MethodKind::new(false, false),
-                    idempotent: false,
-                },
             ],
         };
         ::core::option::Option::Some(&DESCRIPTOR)
@@ -3215,9 +2964,6 @@ impl<T: KvShards> ::fiber_rpc::Service for KvShardsServer<T> {
             }),
             "Receipts" => ::fiber_rpc::typed::serve(payload, |request| {
                 KvShards::receipts(&self.0, cx, request)
-            }),
-            "Notices" => ::fiber_rpc::typed::serve(payload, |request| {
-                KvShards::notices(&self.0, cx, request)
             }),
             _ => {
                 let _ = (cx, payload);
@@ -3271,7 +3017,7 @@ impl<C: ::fiber_rpc::Caller> KvOwnersClient<C> {
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvOwners", "Inquire", request, options)
     }
 }
-/// Who owns the slots. The texts are JSON: see kvserver's `peers/owners.rs`. Nodes before 0.4.0 do not have it.
+/// Who owns the slots. The texts are JSON: see kvserver's `peers/owners.rs`.
 #[allow(unreachable_pub)]
 pub trait KvOwners: ::core::marker::Send + ::core::marker::Sync + 'static {
     /// Takes an Inquiry, and returns the receiver's Testimony.
@@ -3389,7 +3135,7 @@ impl<C: ::fiber_rpc::Caller> KvRelayClient<C> {
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvRelay", "Fetch", request, options)
     }
 }
-/// Takes the place of KvShards.Notices since version 0.4.
+/// Messages, replies for blocked clients and changed keys, for the clients of another shard's node.
 #[allow(unreachable_pub)]
 pub trait KvRelay: ::core::marker::Send + ::core::marker::Sync + 'static {
     /// Returns only the notices that the caller's clients need.

@@ -9,7 +9,7 @@ use kv_protocol::command::{Program, position};
 use kv_values::value::parse_integer;
 
 use super::WriteBatch;
-use crate::keyspace::change_set::{Changed, Note};
+use crate::keyspace::change_set::Changed;
 use crate::keyspace::item::Item;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::HeldValue;
@@ -274,12 +274,6 @@ impl<'a> WriteBatch<'a> {
     /// Whether the keys that the store has in a database are gone.
     pub(super) fn is_emptied(&self, database: u8) -> bool {
         self.pending().is_some_and(|pending| pending.emptied_at(database) > 0)
-    }
-
-    /// Whether this entry notes an outcome for a session.
-    pub fn remembers(&self) -> bool {
-        self.pending()
-            .is_some_and(|it| it.entry_notes().iter().any(|note| matches!(note, Note::Remember(..))))
     }
 
     /// What is remembered of a session.

@@ -10,7 +10,7 @@ use moon_testkit::effort::few_or_all;
 use super::Driver;
 use super::programs::{START, random_call, single};
 use crate::keyspace::{Bounds, Pending, View, WriteBatch};
-use crate::{legacy, redis};
+use crate::redis;
 
 /// Answers a read. `None` if the log must have the time first.
 pub(super) fn read(view: &View, program: &Program, now: u64) -> Option<Reply> {
@@ -73,7 +73,6 @@ fn replies_and_effects_are_those_of_the_commands_however_many_entries_are_pendin
         let mut random = SplitMix64::new(seed);
         let mut reference = Driver::new();
         let mut leader = Driver::new();
-        let mut older = Driver::new();
         let mut pending = Pending::default();
         let mut log = VecDeque::new();
         for step in 0..600 {
@@ -87,7 +86,6 @@ fn replies_and_effects_are_those_of_the_commands_however_many_entries_are_pendin
             let expected = reference.old_run(time, &program);
             let (entry, replies) = leader.entry_after(&mut pending, step + 1, time, &program);
             assert_eq!(replies, expected, "seed {seed}, step {step}: {program:?}");
-            older.apply(legacy::effects_entry(6, time, &entry).unwrap());
             log.push_back(entry);
             if random.below(8) == 0 {
                 let count = random.below(log.len() as u64 + 1) as usize;
@@ -96,7 +94,6 @@ fn replies_and_effects_are_those_of_the_commands_however_many_entries_are_pendin
             if step % 50 == 49 {
                 log.drain(..).for_each(|entry| drop(leader.apply(entry)));
                 assert_eq!(keys(&leader), keys(&reference), "seed {seed}, step {step}");
-                assert_eq!(keys(&older), keys(&reference), "seed {seed}, step {step}");
             }
         }
     }

@@ -41,7 +41,6 @@ pub(super) fn session() -> Rc<Session> {
             is_reader: false,
             is_trial: false,
         },
-        keeps: true,
         reach: None.into(),
         environment: Arc::new(Environment::default()),
         rights: None,

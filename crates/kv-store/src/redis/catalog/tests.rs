@@ -1,7 +1,7 @@
 //! The catalog finds each row by its name, and by no other.
 
 use bytes::Bytes;
-use kv_protocol::command::since::EFFECTS_SINCE;
+use kv_protocol::command::since::OLDEST_VERSION;
 use kv_protocol::command::{Call, Program};
 use kv_protocol::table::keys::use_names;
 
@@ -69,16 +69,15 @@ fn every_command_of_clients_has_a_case_at_two_sizes() {
 
 #[test]
 fn a_new_command_names_its_version() {
-    let is_old = |row: &&Spec| !row.has(LOCAL | MISSING) && row.since < EFFECTS_SINCE;
+    let is_old = |row: &&Spec| !row.has(LOCAL | MISSING) && row.since == OLDEST_VERSION;
     let old = rows().iter().filter(is_old).count();
-    assert_eq!(old, 93, "give the new row or its family a version, the number of APPLICATION_VERSION");
+    assert_eq!(old, 278, "give the new row a version, the number of APPLICATION_VERSION");
 }
 
 #[test]
 fn a_program_needs_the_version_of_its_commands() {
     let since = |line| Program::Single(Call { database: 0, words: words(line) }).since();
-    assert_eq!(["GET lcs", "nosuch", "PING"].map(since), [Program::SINCE; 3]);
-    assert_eq!(["Lcs a b", "ONCE k 1 SET a b", "ONCE"].map(since), [4; 3]);
+    assert_eq!(["GET lcs", "nosuch", "ONCE k 1 SET a b", "ONCE"].map(since), [OLDEST_VERSION; 4]);
 }
 
 #[test]

@@ -4,7 +4,6 @@
 mod combinations;
 mod ranges;
 
-use kv_protocol::command::since::TYPES_SINCE;
 use kv_values::value::{Collection, Kind, record};
 use smallvec::SmallVec;
 
@@ -25,7 +24,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let removes = |line, run| write(line, run).key(1, RW | DELETE);
     let combines = |line, run| read(line, run).counted_keys(1, RO | ACCESS);
     let stores = |line, run| write(line, run).key(1, OW | UPDATE).counted_keys(2, RO | ACCESS).flags(DENYOOM);
-    family("sorted-set", "sortedset", TYPES_SINCE, [
+    family("sorted-set", "sortedset", [
         write("zadd key [NX|XX] [GT|LT] [CH] [INCR] (score member)...", zadd).key(1, RW | UPDATE).flags(DENYOOM | FAST)
             .doc("Adds members or changes their scores, with optional conditions."),
         write("zincrby key increment member", incrby).key(1, RW | ACCESS | UPDATE).flags(DENYOOM | FAST).doc("Adds to the score of a member."),

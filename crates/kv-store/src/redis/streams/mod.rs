@@ -7,7 +7,6 @@ mod producers;
 mod reads;
 mod references;
 
-use kv_protocol::command::since::{DIGESTS_SINCE, REDIS_8_SINCE, TYPES_SINCE};
 use kv_protocol::decimal::put_before;
 use kv_values::value::record::Records;
 use kv_values::value::stream::{Facts, Id, Stream, StreamEditor};
@@ -22,18 +21,18 @@ use references::References;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
-    family("stream", "stream", TYPES_SINCE, [
+    family("stream", "stream", [
         write("xadd key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO producer|IDMP producer message] [(MAXLEN|MINID) [=|~] threshold [LIMIT count]] entry-id (field value)...", add)
             .key(1, RW | UPDATE).flags(DENYOOM | FAST).doc("Appends an entry, and optionally trims the stream.")
             .differs("An entry has at most `max_value_bytes`. `~` removes entries in steps of 100. `ACKED` and `IDMP` as in Redis 8.6."),
         write("xdel key entry-id...", del).key(1, RW | DELETE).flags(FAST).doc("Removes entries and counts those that were there."),
-        write("xdelex key [KEEPREF|DELREF|ACKED] IDS numids entry-id...", references::delete).key(1, RW | DELETE).flags(FAST).since(REDIS_8_SINCE)
+        write("xdelex key [KEEPREF|DELREF|ACKED] IDS numids entry-id...", references::delete).key(1, RW | DELETE).flags(FAST)
             .doc("Removes entries, with regard to the groups that need them.").differs("As in Redis 8.2."),
         write("xtrim key (MAXLEN|MINID) [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]", trim).key(1, RW | DELETE).doc("Removes the oldest entries."),
-        write("xcfgset key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]", producers::configure).key(1, RW | UPDATE).flags(FAST).since(REDIS_8_SINCE)
+        write("xcfgset key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]", producers::configure).key(1, RW | UPDATE).flags(FAST)
             .doc("Sets for how long XADD recognises a message that is sent again.")
             .differs("As in Redis 8.6, but all messages of that time are remembered: `IDMP-MAXSIZE` has no effect."),
-        write("xidmprecord key producer message entry-id", producers::record).key(1, RW | UPDATE).flags(DENYOOM | FAST).since(DIGESTS_SINCE)
+        write("xidmprecord key producer message entry-id", producers::record).key(1, RW | UPDATE).flags(DENYOOM | FAST)
             .doc("Records that an entry was added for a message of a producer.").differs("As in Redis 8.8."),
         write("xsetid key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", setid)
             .key(1, RW | UPDATE).flags(DENYOOM | FAST).doc("Sets the last ID of a stream."),
@@ -52,9 +51,9 @@ pub(super) fn rows() -> Vec<Spec> {
 
         write("xack key group entry-id...", groups::ack).key(1, RW | UPDATE).flags(FAST).doc("Acknowledges pending entries."),
         write("xackdel key group [KEEPREF|DELREF|ACKED] IDS numids entry-id...", references::ack_and_delete).key(1, RW | UPDATE | DELETE).flags(FAST)
-            .since(REDIS_8_SINCE).doc("Acknowledges pending entries and removes them.").differs("As in Redis 8.2."),
+            .doc("Acknowledges pending entries and removes them.").differs("As in Redis 8.2."),
         write("xnack key group (SILENT|FAIL|FATAL) IDS numids entry-id... [RETRYCOUNT count] [FORCE]", references::release).key(1, RW | UPDATE).flags(FAST)
-            .since(REDIS_8_SINCE).doc("Releases pending entries, so that any consumer can claim them at once.").differs("As in Redis 8.8."),
+            .doc("Releases pending entries, so that any consumer can claim them at once.").differs("As in Redis 8.8."),
         read("xpending key group [[IDLE min-idle-time] first last count [consumer]]", groups::pending).key(1, RO | ACCESS)
             .doc("Describes the pending entries of a group."),
         write("xclaim key group consumer min-idle-time entry-id... [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID last-id]", groups::claim)

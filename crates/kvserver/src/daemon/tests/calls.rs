@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use kv_node::group::Answer;
 use kv_node::shards::Port;
-use kv_protocol::command::{Error, KeyPage, NodeStatus, Program, ReadMode, Request};
+use kv_protocol::command::{Error, KeyPage, NodeStatus, Program, ReadMode, Reply, Request};
 use kv_protocol::slots::FIRST_SHARD;
 
 use crate::daemon::Node;
@@ -32,14 +32,21 @@ impl Node {
         self.service.clerks.route_requests(batch, FIRST_SHARD, self.api.options(deadline, reply_bytes, mode))
     }
 
+    /// Runs `SCAN`. The page has the next cursor in place of a position.
     pub(super) fn scan(
         &self,
-        from: u64,
+        cursor: u64,
         limit: u32,
         deadline: Instant,
         mode: ReadMode,
     ) -> Result<KeyPage, Error> {
-        self.service.scanner.scan_keys(from, limit, self.api.options(deadline, 1, mode))
+        let scan = super::programs::call(&format!("SCAN {cursor} COUNT {limit}"));
+        let reply = self.run(&[scan], deadline, 1, mode).remove(0)?;
+        let Reply::Array(parts) = &reply else { panic!("{reply:?}") };
+        let [Reply::Bulk(next), Reply::Array(keys)] = &parts[..] else { panic!("{reply:?}") };
+        let next = str::from_utf8(next).unwrap().parse().unwrap();
+        let key = |key: &Reply| if let Reply::Bulk(key) = key { key.clone() } else { panic!("{key:?}") };
+        Ok(KeyPage { keys: keys.iter().map(key).collect(), next: (next != 0).then_some(next) })
     }
 
     pub(super) fn run(
@@ -50,10 +57,6 @@ impl Node {
         mode: ReadMode,
     ) -> Vec<Answer<Program>> {
         self.api.run(programs, &self.api.options(deadline, reply_bytes, mode), Port::Plain).into_vec()
-    }
-
-    pub(super) fn takes_programs(&self) -> bool {
-        self.group.versions.all_understand(Program::SINCE)
     }
 
     pub(super) fn status(&self) -> NodeStatus {

@@ -1,7 +1,7 @@
 //! What clerks ask for beyond the first release: keys that expire, batches, transactions.
 
 use kv_client::{ClerkError, Lifetime, Operation, Transaction};
-use kv_protocol::command::{Reply, Test};
+use kv_protocol::command::Reply;
 
 use super::*;
 
@@ -99,33 +99,5 @@ fn a_transaction_that_only_reads_adds_no_entry_and_scripts_are_refused() {
             "value exceeds",
         );
         assert_eq!(clerk.get("k"), Ok(Some(Bytes::from("v"))));
-    });
-}
-
-#[test]
-fn transactions_are_refused_while_a_member_does_not_know_them() {
-    in_simulation(|| {
-        let mut cluster = Cluster::prepare(2, &[]);
-        for id in 0..2 {
-            let options = Options { application: Some(3 + id as u16), ..Options::default() };
-            cluster.nodes[id] = Some(start_with(cluster.config.clone(), NodeId(id as u64), options).unwrap());
-        }
-        cluster.leader();
-        for node in 0..2 {
-            let clerk = clerk_of(&cluster, node);
-            let read = Transaction::new().when("k", Test::Exists).then(Operation::get("k"));
-            for error in [clerk.put_for("k", "v", TIMEOUT).unwrap_err(), clerk.transact(read).unwrap_err()] {
-                assert!(error.to_string().contains("node 0 runs an older one"), "{error}");
-            }
-            assert_eq!(clerk.time_to_live("k"), Ok(Lifetime::Missing), "older members know it");
-            clerk.put("k", "v").unwrap();
-            clerk.delete(vec![Bytes::from("k")]).unwrap();
-        }
-        cluster.stop(0);
-        cluster.restart(0);
-        wait("the version of the upgraded node", || {
-            cluster.running().all(|node| node.group.versions.common() >= 4).then_some(())
-        });
-        clerk_of(&cluster, 0).put_for("k", "v", TIMEOUT).unwrap();
     });
 }

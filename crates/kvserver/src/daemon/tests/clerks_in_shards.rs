@@ -205,7 +205,6 @@ fn a_clerk_of_any_shard_reads_and_writes_the_keys_of_all() {
         assert_eq!(clerk.members().unwrap()[0].rpc, sharded.0[1].endpoints()[0].to_string());
 
         let node = sharded.0[1].node(0);
-        assert!(node.scan(0, 10, time::now() + TIMEOUT, ReadMode::Configured).is_err());
         let without_session = [put("a", "1"), put("b", "2"), get("a"), get("b")];
         assert_eq!(execute(node, without_session.to_vec())[2..], [value("1"), value("2")]);
         let delete = Write::Delete { keys: vec!["a".into(), "b".into()] };

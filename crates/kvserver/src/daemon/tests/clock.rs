@@ -1,7 +1,6 @@
 //! The clock of a cluster whose nodes have wrong dates.
 
 use kv_protocol::command::Reply;
-use kv_protocol::command::since::SET_BACK_SINCE;
 
 use super::programs::{bulk, run};
 use super::*;
@@ -103,26 +102,17 @@ fn a_single_node_follows_a_date_that_stays_and_returns_with_it() {
 }
 
 #[test]
-fn a_shifted_cluster_returns_to_real_time_when_its_last_member_is_upgraded() {
+fn a_log_that_is_ahead_returns_to_real_time() {
     in_simulation(|| {
-        let mut cluster = Cluster::prepare(3, &[]);
-        let older = Options { application: Some(SET_BACK_SINCE - 1), ..Options::default() };
-        cluster.nodes[0] = Some(start_with(cluster.config.clone(), NodeId(0), older).unwrap());
-        (1..3).for_each(|id| cluster.restart(id));
+        let cluster = Cluster::start(3, &[]);
         let leader = cluster.node(cluster.leader());
         (0..20).for_each(|key| drop(run(leader, &format!("SET key{key} v EX 3600"))));
         shift_log(leader);
-        wait("the offset", || (days(leader.group.clock_offset_ms()) == 1).then_some(()));
-        run(leader, "SET short v PX 20");
-        wait("expiry in a shifted cluster", || (run(leader, "GET short") == Reply::Null).then_some(()));
-        assert_eq!(days_ahead(leader), 1);
-        cluster.stop(0);
-        cluster.restart(0);
-        wait("the return", || {
-            (days(cluster.node(1).group.store.summary().time as i64 - real_ms()) == 0).then_some(())
-        });
-        assert_eq!(run(cluster.node(1), "KEYS key*"), Reply::Array(Vec::new()));
-        assert_absolute_times_work(cluster.node(1));
+        let days_of_log = || days(leader.group.store.summary().time as i64 - real_ms());
+        assert_eq!(days_of_log(), 1);
+        wait("the return", || (days_of_log() == 0).then_some(()));
+        assert_eq!(run(leader, "KEYS key*"), Reply::Array(Vec::new()));
+        assert_absolute_times_work(leader);
         cluster.assert_equal_states();
     });
 }

@@ -306,9 +306,9 @@ fn the_directory_of_a_cluster_with_the_same_name_is_refused_by_the_others() {
     in_simulation(|| refuse_each_other(Cluster::start(3, &[]), Cluster::start(3, &[])));
 }
 
-/// Clusters of the last release have no numbers by which they could know each other.
+/// Clusters of 0.1.0 have no numbers by which they could know each other.
 #[test]
-fn clusters_of_the_last_release_get_numbers_and_refuse_each_other() {
+fn clusters_of_the_first_release_get_numbers_and_refuse_each_other() {
     in_simulation(|| {
         let upgraded = || {
             let mut cluster = Cluster::prepare(3, &[]);

@@ -65,7 +65,7 @@ fn every_request_can_choose_between_a_lease_and_a_majority() {
                     [(ReadMode::Quorum, asks), (ReadMode::Configured, configured), (ReadMode::Lease, lease)]
                 {
                     // A follower counts the majority for its plain reads itself.
-                    let is_own = |kind| node != cluster.leader() && [1, 3].contains(&kind);
+                    let is_own = |kind| node != cluster.leader() && [1, 2, 3].contains(&kind);
                     let expected: [bool; 5] = std::array::from_fn(|kind| expected[kind] && !is_own(kind));
                     let asked = asks_majority(&cluster, node, mode);
                     assert_eq!(asked, expected, "{mode:?} at node {node} with read_mode={setting}");

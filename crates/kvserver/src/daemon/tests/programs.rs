@@ -148,11 +148,9 @@ fn commands_take_and_report_many_keys() {
 }
 
 #[test]
-fn a_transaction_has_any_number_of_commands_if_all_members_read_it() {
+fn a_transaction_has_any_number_of_commands() {
     let calls = |count| vec![Call { database: 0, words: vec![Bytes::from("INCR"), Bytes::from("n")] }; count];
     let transaction = move |count| Program::Transaction { watched: Vec::new(), calls: calls(count) };
-    assert_eq!(transaction(65_536).since(), Program::SINCE);
-    assert_eq!(transaction(65_537).since(), 5);
     in_simulation(move || {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(cluster.leader());
@@ -174,59 +172,6 @@ fn keys_that_have_expired_are_removed_by_themselves() {
             wait("an empty store", || (node.status().keys == 0).then_some(()));
         }
         cluster.assert_equal_states();
-    });
-}
-
-/// It could lead later, and write entries that the older members skip.
-#[test]
-fn a_node_that_joins_older_members_refuses_programs_though_it_took_them_before() {
-    in_simulation(|| {
-        let mut cluster = Cluster::prepare(2, &[]);
-        let all = cluster.config.clone();
-        cluster.config.nodes.remove(&1);
-        let older = Options { application: Some(1), ..Options::default() };
-        cluster.nodes[0] = Some(start_with(cluster.config.clone(), NodeId(0), older).unwrap());
-        cluster.leader();
-        let joining = Options { joins: true, ..Options::default() };
-        cluster.nodes[1] = Some(start_with(all.clone(), NodeId(1), joining).unwrap());
-        let node = cluster.node(1);
-        wait("the start of the new node", || node.group.replica.get());
-        assert!(node.takes_programs(), "it would send them to a leader");
-        let clerk = Clerk::new(vec![cluster.endpoints()[0]], ClerkConfig::default()).unwrap();
-        clerk.change_member(&change(MemberChange::Add, 1, &all)).unwrap();
-        wait("the list of members", || (node.group.versions.common() == 1).then_some(()));
-        assert!(!node.takes_programs());
-        let error = node
-            .run(&[call("SETEX k 10 v")], time::now() + TIMEOUT, 100, ReadMode::Configured)
-            .remove(0)
-            .unwrap_err();
-        assert!(error.to_string().contains("node 0 runs an older one"), "{error}");
-    });
-}
-
-#[test]
-fn programs_are_refused_while_a_member_does_not_know_them() {
-    in_simulation(|| {
-        let mut cluster = Cluster::prepare(2, &[]);
-        for id in 0..2 {
-            let options = Options { application: Some(1 + id as u16), ..Options::default() };
-            cluster.nodes[id] = Some(start_with(cluster.config.clone(), NodeId(id as u64), options).unwrap());
-        }
-        cluster.leader();
-        for node in cluster.running() {
-            let error = node
-                .run(&[call("SETEX k 10 v")], time::now() + TIMEOUT, 100, ReadMode::Configured)
-                .remove(0)
-                .unwrap_err();
-            assert!(error.to_string().contains("node 0 runs an older one"), "{error}");
-            assert!(!node.takes_programs());
-        }
-        cluster.stop(0);
-        cluster.restart(0);
-        wait("the version of the upgraded node", || {
-            cluster.running().all(|node| node.takes_programs()).then_some(())
-        });
-        assert_eq!(run(cluster.node(0), "SETEX k 10 v"), Reply::OK);
     });
 }
 

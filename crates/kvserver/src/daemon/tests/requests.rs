@@ -90,7 +90,6 @@ fn a_scan_goes_on_wherever_it_is_continued() {
     });
 }
 
-/// How a follower answers a scan under a leader of the last release, which knows no positions.
 #[test]
 fn a_follower_that_caught_up_has_every_acknowledged_write() {
     in_simulation(|| {
@@ -214,41 +213,6 @@ fn a_cluster_with_the_highest_limits_serves() {
             &[("max_frame_bytes", "1GiB"), ("max_command_bytes", "48MiB"), ("max_value_bytes", "48MiB")];
         let cluster = Cluster::start(3, settings);
         execute_one(cluster.node(cluster.leader()), put("key", "value")).unwrap();
-    });
-}
-
-/// Callers of the last release send a whole batch and take one frame of answers.
-#[test]
-fn nothing_is_executed_whose_answer_an_old_caller_cannot_take() {
-    in_simulation(|| {
-        let settings =
-            &[("max_frame_bytes", "1MiB"), ("max_command_bytes", "512KiB"), ("max_value_bytes", "256KiB")];
-        let cluster = Cluster::start(3, settings);
-        let leader = cluster.leader();
-        let half = "h".repeat(200 << 10);
-        for number in 0..10 {
-            execute_one(cluster.node(leader), put(&format!("key{number}"), &half)).unwrap();
-        }
-        let channel = fiber_rpc::Channel::new(cluster.endpoints()[leader], fiber_rpc::ChannelConfig::lan());
-        let batch: Vec<Request> = (0..10).map(|number| take(&format!("key{number}"))).collect();
-        let request =
-            ExecuteRequest { batch: encode_requests(&batch), no_forward: true, ..ExecuteRequest::default() };
-        let reply = KvClient::new(channel).execute(&request, time::now() + TIMEOUT).unwrap();
-        let answers = decode_answers(reply.answers).unwrap();
-        assert_eq!(answers.len(), 10);
-        let mut taken = 0;
-        for (number, answer) in answers.iter().enumerate() {
-            let left = execute_one(cluster.node(leader), get(&format!("key{number}")));
-            match answer {
-                Ok(_) => {
-                    assert!(previous(answer) == half.as_bytes());
-                    taken += 1;
-                }
-                Err(Error::Rejected { .. }) => assert_eq!(left, value(&half), "it was not taken"),
-                other => panic!("{other:?}"),
-            }
-        }
-        assert!((2..10).contains(&taken), "{taken} values were taken");
     });
 }
 

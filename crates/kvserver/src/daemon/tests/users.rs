@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 
 use fiber_runtime::net::TcpStream;
-use kv_protocol::command::since::{DATABASE_RULES_SINCE, USERS_SINCE};
+use kv_protocol::command::since::DATABASE_RULES_SINCE;
 
 use super::*;
 
@@ -115,28 +115,6 @@ fn a_right_that_was_revoked_at_a_follower_is_not_used_there_any_more() {
             assert_eq!(admin.call(&["ACL", "SETUSER", "app", "-set"]), "+OK");
             assert!(app.call(&["SET", "k", "v"]).starts_with("-NOPERM "));
         }
-    });
-}
-
-/// It would let every client do everything.
-#[test]
-fn no_user_is_made_while_a_member_does_not_check_rights() {
-    in_simulation(|| {
-        let (mut cluster, ports) = cluster(2);
-        let older = Options { application: Some(USERS_SINCE - 1), ..Options::default() };
-        cluster.nodes[0] = Some(start_with(cluster.config.clone(), NodeId(0), older).unwrap());
-        cluster.restart(1);
-        cluster.leader();
-        let mut admin = Redis::connect(ports[1]);
-        let error = admin.call(&["ACL", "SETUSER", "app", "on"]);
-        assert!(error.contains("node 0 runs an older one"), "{error}");
-        assert_eq!(admin.call(&["SET", "k", "v"]), "+OK");
-        assert_eq!(admin.call(&["ACL", "LIST"]), "[user default on nopass sanitize-payload ~* &* +@all]");
-        cluster.stop(0);
-        cluster.restart(0);
-        wait("the version of the upgraded node", || {
-            (admin.call(&["ACL", "SETUSER", "app", "on"]) == "+OK").then_some(())
-        });
     });
 }
 

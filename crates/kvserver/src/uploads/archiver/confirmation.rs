@@ -19,8 +19,7 @@ impl Archiver {
     /// earlier times, and a gap after this upload would lose them.
     pub(super) fn confirm_time(&self) -> io::Result<u64> {
         let until_ms = earliest_ms(self.read_point()?);
-        // Beside the oldest releases, even a write without an effect has an entry.
-        if self.is_closing() || !self.is_upgraded() {
+        if self.is_closing() {
             return Ok(until_ms);
         }
         self.await_writes_in_flight();

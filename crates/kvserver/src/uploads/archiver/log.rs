@@ -84,8 +84,7 @@ impl Archiver {
             let is_steady =
                 (last_ms.saturating_sub(TOLERANCE_MS)..=last_ms + JUMP_MS).contains(&confirmed_ms);
             let stays = !is_steady || self.is_closing() || self.is_frozen(builder);
-            let is_well =
-                progress.is_restorable() && progress.status.problem.is_empty() && self.is_upgraded();
+            let is_well = progress.is_restorable() && progress.status.problem.is_empty();
             if !stays && is_well && builder.is_empty() && confirmed_ms < marker.time_ms + MARKER_PERIOD_MS {
                 progress.complete_ms = last_ms.max(confirmed_ms);
                 return Ok(());

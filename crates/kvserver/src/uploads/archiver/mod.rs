@@ -54,7 +54,6 @@ use kv_process::runtime::date::unix_time;
 use kv_process::runtime::spawn_for;
 use kv_process::runtime::stop::Stop;
 use kv_protocol::command::Role;
-use kv_protocol::command::since::PACKS_SINCE;
 use kv_protocol::slots::{FIRST_SHARD, Standing};
 
 use audit::{Audit, Finding};
@@ -178,11 +177,6 @@ impl Archiver {
 
     fn is_closing(&self) -> bool {
         self.closing.has_begun() || self.group.is_stopping()
-    }
-
-    /// Whether all members know packs and idle shards. An older one would report gaps and a lag.
-    fn is_upgraded(&self) -> bool {
-        self.group.versions.all_understand(PACKS_SINCE)
     }
 
     fn run(self: &Arc<Self>) {
@@ -340,10 +334,7 @@ impl Archiver {
                 is_urgent: !progress.is_restorable() && progress.base_problem.is_none(),
             };
             progress.task = Some(fiber.spawn(move || Outcome::Surveyed(this.keep_up(&plan))));
-        } else if self.is_upgraded()
-            && progress.is_restorable()
-            && progress.next_packing.is_none_or(|at| at <= time::now())
-        {
+        } else if progress.is_restorable() && progress.next_packing.is_none_or(|at| at <= time::now()) {
             let mut packer = progress.packer;
             // The objects and their pack are in memory together.
             let most_bytes = packer::MAX_BYTES.min(self.group.store.budget.share() / 2);

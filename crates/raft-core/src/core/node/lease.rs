@@ -24,8 +24,7 @@
 //!
 //! # The token
 //!
-//! The read token of the heartbeat carries both question and answer. Earlier releases return it
-//! unchanged:
+//! The read token of the heartbeat carries both question and answer:
 //!
 //! ```text
 //!   bit 63       the promise is given (answers only)

@@ -61,10 +61,6 @@ pub(in crate::replica) enum Proof {
 }
 
 impl ReadMessage {
-    pub(in crate::replica) fn is_question(&self) -> bool {
-        matches!(self.body, ReadBody::Question { .. })
-    }
-
     /// Returns the message if its sender may count in a majority, which `counts` decides as for the
     /// answer to a heartbeat. Otherwise a question needs a round, and a term is dropped.
     pub(in crate::replica) fn filtered(self, counts: impl FnOnce(&Message) -> bool) -> Option<ReadMessage> {

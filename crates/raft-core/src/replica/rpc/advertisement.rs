@@ -1,7 +1,7 @@
 //! The addresses that a node advertises, on the wire.
 //!
-//! They are metadata of each probe (`moon-address`), which releases up to 0.5.0 neither send nor
-//! read: text, with a space between two addresses. The frame of the probe names the sender.
+//! They are metadata of each probe (`moon-address`): text, with a space between two addresses. The
+//! frame of the probe names the sender.
 
 use std::net::SocketAddr;
 

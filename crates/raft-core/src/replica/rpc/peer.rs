@@ -9,7 +9,7 @@
 //! behind it would come too late. Receivers do not distinguish the connections, and Raft allows the
 //! reordering between them.
 
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -25,9 +25,6 @@ use super::{SERVICE, VERSION};
 /// The RTT is the shortest of `SAMPLES` measurements: a pause of either process is no distance.
 const SAMPLES: usize = 3;
 
-/// The first protocol with read points.
-const READ_PROTOCOL: u16 = 2;
-
 /// A node that messages are sent to. All orderings are relaxed: each number stands alone.
 pub(super) struct Peer {
     pub(super) id: NodeId,
@@ -35,8 +32,6 @@ pub(super) struct Peer {
     control: Channel,
     /// In nanoseconds; 0 before the first measurement.
     round_trip: AtomicU64,
-    /// The protocol of the peer's last answer; the own one before the first.
-    protocol: AtomicU16,
     /// If a closed peer comes back, it gets a new `Peer`.
     is_closed: AtomicBool,
 }
@@ -52,7 +47,6 @@ impl Peer {
             data: channel(),
             control: channel(),
             round_trip: AtomicU64::new(0),
-            protocol: AtomicU16::new(PROTOCOL),
             is_closed: AtomicBool::new(false),
         }
     }
@@ -91,13 +85,7 @@ impl Peer {
         (nanos > 0).then(|| Duration::from_nanos(nanos))
     }
 
-    /// False if the peer runs a release without read points.
-    pub(super) fn may_know_read_points(&self) -> bool {
-        self.protocol.load(Ordering::Relaxed) >= READ_PROTOCOL
-    }
-
-    /// Asks the peer for its protocol, and measures the RTT. Every release answers that, if only
-    /// with an error.
+    /// Asks the peer for its protocol, and measures the RTT.
     pub(super) fn probe(
         &self,
         cluster: u64,
@@ -113,7 +101,7 @@ impl Peer {
             self.round_trip.store((shortest.as_nanos() as u64).max(1), Ordering::Relaxed);
         }
         match answer {
-            Ok(protocol) => self.protocol.store(protocol, Ordering::Relaxed),
+            Ok(_) => {}
             Err(NoProtocol::Refused(_)) => return Probe::Refused,
             Err(NoProtocol::Busy(_) | NoProtocol::Silent(_)) => return Probe::Silent,
         }
@@ -167,7 +155,6 @@ pub(super) fn ask_protocol(
             .map(|(_, _, protocol)| protocol)
             .map_err(|error| NoProtocol::Refused(error.to_string())),
         Err(CallError::Remote(status)) => match status.code() {
-            Code::UnknownMethod => Ok(0),
             Code::Overloaded | Code::DeadlineExceeded => Err(NoProtocol::Busy(CallError::Remote(status))),
             _ => Err(NoProtocol::Refused(CallError::Remote(status).to_string())),
         },

@@ -220,9 +220,6 @@ impl Transport for RpcTransport {
 
     fn send_read(&self, message: ReadMessage) -> Result<(), Dropped> {
         let peer = self.receiver(message.to)?;
-        if message.is_question() && !peer.may_know_read_points() {
-            return Err(Dropped);
-        }
         let request = self.request(READ, codec::encode_read(self.cluster, &message), time::now());
         peer.control().one_way(request).map_err(|_| Dropped)
     }

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kv_node::peers::broadcast::Heard;
 use kv_protocol::command::events::Message;
 
 use super::mark::{self, SWITCH_CHANNEL};
@@ -105,7 +104,7 @@ pub(in crate::resp) fn hold_writes(server: &ServerState) -> u64 {
     server.hold.begin(&server.listener, &server.ports, &server.blocked, server.node.round_trip())
 }
 
-/// Has a node of this shard [`hold_writes`]. `None` if it is down, silent or of 0.4.0.
+/// Has a node of this shard [`hold_writes`]. `None` if it is down or silent.
 fn hold_writes_at(server: &ServerState, id: u64) -> Option<u64> {
     let status = server.node.brief_status();
     if id == status.id {
@@ -113,10 +112,7 @@ fn hold_writes_at(server: &ServerState, id: u64) -> Option<u64> {
     }
     let member = status.members.iter().find(|member| member.id == id && !server.node.health().is_down(id))?;
     let deadline = time::now() + BEGIN_TIME + server.node.round_trip() * 8;
-    match server.node.ask_about_clients(&member.rpc, vec![HOLD.into()], deadline) {
-        Heard::Answer(response) => Some(response.count),
-        Heard::Older | Heard::Nothing => None,
-    }
+    Some(server.node.ask_about_clients(&member.rpc, vec![HOLD.into()], deadline).ok()?.count)
 }
 
 /// Publishes `+switch-master` to the subscribers of this node.
