@@ -24,7 +24,7 @@ use super::forwarder::{LeaderCall, LeaderRequest};
 use super::in_flight::Callee;
 use super::programs::{Writing, forward};
 use crate::group::cross_slot::CrossSlotCounters;
-use crate::group::{Answer, Group, Operation, Operations, RequestOptions};
+use crate::group::{Answer, Forwarding, Group, Operation, Operations, RequestOptions};
 use crate::peers::connections::Peers;
 
 type FromReceipts<T> = fn(Vec<Answer<Program>>) -> Vec<Answer<T>>;
@@ -261,7 +261,9 @@ impl<T: Routed> Batch<'_, T> {
     /// whether it has a script that must not be sent again.
     #[cold]
     fn suspects(&self, call: &LeaderCall<'_>, lost: &[T]) -> Vec<bool> {
-        let is_first_loss = self.resend.get() != Resend::Used;
+        // A node that passes on the call of another cannot know how often it was sent before.
+        let is_first_loss =
+            self.resend.get() != Resend::Used && call.options.forwarding != Forwarding::ToLeader;
         let is_suspect = |it: &T| it.runs_lua() && !(it.note_loss(self.group, call) && is_first_loss);
         let suspects = Vec::from_iter(lost.iter().map(is_suspect));
         if !suspects.contains(&true) && lost.iter().any(T::runs_lua) {
