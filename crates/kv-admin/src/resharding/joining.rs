@@ -12,6 +12,7 @@ use kv_protocol::command::{Program, Reply, random};
 use kv_protocol::slots::{FIRST_SHARD, Map, Ownership, Routes, ShardId, Standing};
 use kv_protocol::wire::shards::Description;
 use kv_store::keyspace::USERS;
+use kv_store::redis::DATABASE_RULES;
 
 use super::{Resharder, unavailable};
 
@@ -236,10 +237,14 @@ impl Resharder {
     }
 
     /// Has the new shard execute the command that makes it a shard.
-    pub(crate) fn join(&self, new: &Candidate, command: Program) -> Result<(), Status> {
-        let Reply::Error(error) = self.corrector.run_at(&new.leader, command).map_err(unavailable)? else {
-            return Ok(());
-        };
+    pub(crate) fn join(&self, new: &Candidate, program: Program) -> Result<(), Status> {
+        let run = |program| self.corrector.run_at(&new.leader, program).map_err(unavailable);
+        // Nodes that cannot read the users would refuse all clients.
+        let gets_rules = new.description.ownership.is_none() && self.auth.known_users().limits_databases();
+        if gets_rules && run(command(DATABASE_RULES, []))? != Reply::OK {
+            return refuse("users are limited to databases, which needs a newer release on all new nodes");
+        }
+        let Reply::Error(error) = run(program)? else { return Ok(()) };
         refuse(format!("the cluster cannot be added: {}", error.trim_start_matches("ERR ")))
     }
 }

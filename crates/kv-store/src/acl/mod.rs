@@ -210,7 +210,7 @@ impl Directory {
     }
 
     /// Whether a user has a rule for databases, which nodes of 0.6.0 cannot read.
-    fn limits_databases(&self) -> bool {
+    pub fn limits_databases(&self) -> bool {
         self.entries.iter().any(|entry| entry.user.limits_databases())
     }
 

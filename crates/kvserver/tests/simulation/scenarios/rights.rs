@@ -236,11 +236,13 @@ fn changes_hot_keys_and_tracking_name_only_keys_of_the_databases_that_the_user_c
         with_shards(|cluster| {
             let (mut admin, mut app) = admin_and_app(cluster);
             restrict(&mut admin, rules);
-            let cursor = app.call("HOTKEYS START METRICS 1 CPU\nCHANGES $").items()[0].text().to_owned();
             let mut cache = app.machine.connect();
             cache.call("HELLO 3 AUTH app pw\nCLIENT TRACKING ON BCAST");
-            // A cache is emptied when its node begins to follow another shard.
+            // The first write that another shard tracks may empty the cache.
+            time::sleep(SECOND);
+            admin.call("SET k 1");
             while cache.receive(SECOND).is_ok() {}
+            let cursor = app.call("HOTKEYS START METRICS 1 CPU\nCHANGES $").items()[0].text().to_owned();
             WRITES.lines().for_each(|line| drop(admin.call(line)));
             let pushes = Vec::from_iter(std::iter::from_fn(|| cache.receive(SECOND).ok()));
             let pushes = Value::Array(pushes);
