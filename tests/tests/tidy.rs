@@ -9,6 +9,8 @@ mod circles;
 mod documents;
 #[path = "tidy/layers.rs"]
 mod layers;
+#[path = "tidy/sentences.rs"]
+mod sentences;
 #[path = "tidy/words.rs"]
 mod words;
 

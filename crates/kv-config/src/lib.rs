@@ -154,6 +154,16 @@ pub enum ConfigError {
         /// Where it was given first.
         first: Origin,
     },
+    /// The key is a setting of Redis.
+    #[error("{origin}: {key}: is a setting of Redis. {advice}")]
+    OfRedis {
+        /// Where.
+        origin: Origin,
+        /// The key.
+        key: String,
+        /// What to write in place of it, and of the other settings of Redis in the file.
+        advice: String,
+    },
     /// The value does not fit the key.
     #[error("{origin}: {key}: {problem}")]
     Value {

@@ -41,14 +41,14 @@ pub(crate) fn bad_line<'a>(line: &str, origin: Origin, lines: impl Iterator<Item
 
 /// Returns the error for a setting of Redis, with the advice for those in `lines` as well.
 fn of_redis<'a>(name: &str, origin: &Origin, lines: impl Iterator<Item = &'a str>) -> Option<ConfigError> {
-    let mut problem = format!("is a setting of Redis. {}", redis::advice(name)?);
+    let mut advice = redis::advice(name)?.to_owned();
     let is_valid =
         |line: &str| line.contains('=') && settings::is_key(&crate::written::canonical(first_word(line)));
     let others = redis::advice_lines(&Vec::from_iter(lines.filter(|line| !is_valid(line)).map(first_word)));
     if !others.is_empty() {
-        problem += &format!("\nThe file has more settings of Redis:{others}");
+        advice += &format!("\nThe file has more settings of Redis:{others}");
     }
-    Some(ConfigError::Value { origin: origin.clone(), key: name.to_owned(), problem })
+    Some(ConfigError::OfRedis { origin: origin.clone(), key: name.to_owned(), advice })
 }
 
 fn first_word(line: &str) -> &str {

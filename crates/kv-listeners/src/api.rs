@@ -135,6 +135,9 @@ pub trait Cluster {
     /// The members that are witnesses. [`NodeStatus::members`] has the others.
     fn witnesses(&self) -> Vec<Member>;
 
+    /// The data that the node waits for.
+    fn shortage(&self) -> kv_node::members::Shortage;
+
     fn id(&self) -> NodeId;
 
     /// The ID of the cluster, or 0 until the node has recovered.

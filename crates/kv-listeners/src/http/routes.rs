@@ -109,6 +109,7 @@ impl Pages {
             status: NodeStatus,
             is_witness: bool,
             witnesses: Vec<Member>,
+            shortage: kv_node::members::Shortage,
             warnings: Vec<String>,
             failing_jobs: BTreeMap<&'static str, String>,
         }
@@ -116,6 +117,7 @@ impl Pages {
             status: self.node.status(),
             is_witness: self.node.is_witness(),
             witnesses: self.node.witnesses(),
+            shortage: self.node.shortage(),
             warnings: self.node.warnings(),
             failing_jobs: self.node.failing_jobs(),
         })

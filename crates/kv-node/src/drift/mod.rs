@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fiber_rpc::{CallContext, CallError, Channel, Code, NotSent, Service, Status};
+use fiber_rpc::{CallContext, CallError, Channel, Code, Service, Status};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_config::Config;
@@ -198,7 +198,7 @@ impl DriftCheck {
     fn ask(&self, channel: &Channel, own: &[SharedSetting], loopback: Option<&Loopback>) -> Option<Keys> {
         match exchange::compare(channel, own, loopback, self.group.call_deadline(TIMEOUT)) {
             Ok(keys) => Some(keys),
-            Err(error) => lacks_common_secret(&error).then(|| vec!["cluster_secret"]),
+            Err(error) => lacks_common_secret(channel, &error).then(|| vec!["cluster_secret"]),
         }
     }
 
@@ -227,15 +227,9 @@ fn is_loopback(address: SocketAddr) -> bool {
     address.ip().to_canonical().is_loopback()
 }
 
-/// A channel has the reason for a failed login only as text.
-fn lacks_common_secret(error: &CallError) -> bool {
-    match error {
-        CallError::Remote(status) => status.code() == Code::Unauthenticated,
-        CallError::NotSent { reason: NotSent::Disconnected { cause }, .. } => {
-            cause.contains("cluster secret")
-        }
-        _ => false,
-    }
+/// Whether the peer has refused a call, or the login before it, for lack of the cluster secret.
+fn lacks_common_secret(channel: &Channel, error: &CallError) -> bool {
+    error.status().map(Status::code).or_else(|| channel.refusal()) == Some(Code::Unauthenticated)
 }
 
 /// Serves `KvDrift` for a node.

@@ -18,7 +18,7 @@ use raft_core::wal::{Disk, is_damage, is_full};
 
 use super::claims::Round;
 use super::facts::{
-    Answer, Facts, NodeInfo, PeerAddress, Question, Reply, StandIn, TRUE_INCARNATIONS, ids, numbers,
+    Answer, Facts, NoAnswer, NodeInfo, PeerAddress, Question, Reply, StandIn, TRUE_INCARNATIONS, ids, numbers,
 };
 use super::gate::Votes;
 use super::inquiry::inquire;
@@ -26,6 +26,7 @@ use super::notes::{self, Notes};
 use super::precondition::objection_to_start;
 use super::roster::Roster;
 use super::rules::{LISTENING, VOTE_FLAG, decide};
+use super::situation::Situation;
 use super::start::Start;
 use super::step::{Loss, PEER_TIMEOUT, Service, Step};
 use super::upkeep::{Upkeep, process};
@@ -151,7 +152,7 @@ impl<H: Host> Agent<H> {
                     );
                     agent.roster().state.lock(|state| {
                         state.is_damaged = true;
-                        state.note = error.to_string();
+                        state.situation = error.to_string().into();
                     });
                     agent.damage = Some(error);
                 }
@@ -172,7 +173,7 @@ impl<H: Host> Agent<H> {
         self.began = time::now();
         let conf = &self.roster().conf;
         if conf.nodes.len() == 1 || conf.joins && self.roster().replica.get().is_none() {
-            while self.round()? == Step::Wait(String::new()) {
+            while self.round()? == Step::Wait(Situation::default()) {
                 self.roster().pause(LISTENING / 10);
             }
         }
@@ -325,7 +326,7 @@ impl<H: Host> Agent<H> {
                 start: caller.data().and_then(|data| data.start),
                 caller: Some((id, caller.clone())),
             };
-            host.ask(id, address, &question, time::now() + timeout)
+            host.ask(id, address, &question, time::now() + timeout).map_err(NoAnswer::from)
         };
         inquire(&roster.conf, &own, heard.chain(filed), &ask)
     }
@@ -438,9 +439,9 @@ impl<H: Host> Agent<H> {
             self.roster().state.lock(|state| state.upkeep_error = None);
         }
         match step {
-            Step::Wait(reason) => self.show(Votes::None, false, reason),
+            Step::Wait(situation) => self.show(Votes::None, false, situation),
             Step::Refuse { reason, is_final } => {
-                self.show(Votes::None, false, String::new());
+                self.show(Votes::None, false, Situation::default());
                 if is_final
                     && let Err(error) = self.roster().write_file(notes::REFUSED, format!("{reason}\n"))
                 {
@@ -472,7 +473,7 @@ impl<H: Host> Agent<H> {
                 self.create(Origin::new(Membership::new(cluster, [])), None)?;
             }
             Step::Join(loss) => self.join(loss)?,
-            Step::Replace(reason) => self.show(Votes::None, false, reason),
+            Step::Replace(situation) => self.show(Votes::None, false, situation),
             Step::StandIn(claim) => {
                 warn_of(&claim);
                 self.roster().change_notes(false, |notes| notes.add_stand_in(claim))?;
@@ -514,8 +515,8 @@ impl<H: Host> Agent<H> {
         self.create(origin, stand_in)
     }
 
-    fn serve(&mut self, Service { votes, note, upkeep, is_settled }: Service) {
-        self.show(votes, true, note);
+    fn serve(&mut self, Service { votes, situation, upkeep, is_settled }: Service) {
+        self.show(votes, true, situation);
         let Some(replica) = self.roster().replica.get().cloned() else { return };
         self.is_settled = is_settled && replica.cluster() != 0 && replica.caught_up();
         if replica.caught_up() {
@@ -558,15 +559,16 @@ impl<H: Host> Agent<H> {
     }
 
     /// Publishes the state of the node, and logs a note that lasts.
-    fn show(&mut self, votes: Votes, is_counted: bool, note: String) {
-        if !note.is_empty() && note != self.said[0] && self.led_at + PEER_TIMEOUT <= time::now() {
+    fn show(&mut self, votes: Votes, is_counted: bool, situation: Situation) {
+        let note = &situation.text;
+        if !note.is_empty() && *note != self.said[0] && self.led_at + PEER_TIMEOUT <= time::now() {
             tracing::warn!(target: "kvserver::members::agent", "{note}");
-            self.said[0].clone_from(&note);
+            self.said[0].clone_from(note);
         }
         self.roster().state.lock(|state| {
             state.votes = votes;
             state.is_counted = is_counted;
-            state.note = note;
+            state.situation = situation;
         });
     }
 
@@ -632,7 +634,7 @@ impl<H: Host> Agent<H> {
         let prepared = prepared.campaigns_only_as(formers.chain([own]).collect(), TRUE_INCARNATIONS);
         let replica = self.host.start(prepared.guarded_against_forced_leaders(), start)?;
         assert!(roster.replica.set(replica).is_ok(), "a node starts one replica");
-        roster.state.lock(|state| state.note.clear());
+        roster.state.lock(|state| state.situation = Situation::default());
         Ok(())
     }
 

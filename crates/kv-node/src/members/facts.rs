@@ -146,7 +146,22 @@ pub(crate) struct Answer {
     /// Whether the own log or conf file names this address. Others come from peers and callers.
     pub(super) is_expected: bool,
     /// The reply of that node of a cluster of this name, or why there is none.
-    pub(super) reply: Result<Reply, String>,
+    pub(super) reply: Result<Reply, NoAnswer>,
+}
+
+/// Why a node has not answered a [`Question`].
+#[derive(Clone, Debug)]
+pub struct NoAnswer {
+    /// The text for operators.
+    pub reason: String,
+    /// Whether the node runs, but does not accept the login or the TLS settings of the caller.
+    pub is_refusal: bool,
+}
+
+impl From<String> for NoAnswer {
+    fn from(reason: String) -> NoAnswer {
+        NoAnswer { reason, is_refusal: false }
+    }
 }
 
 /// Everything that a node knows when it decides.

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use fiber_runtime::FiberBuilder;
 use raft_core::core::NodeId;
 
-use super::facts::{Answer, Conf, NodeInfo, PeerAddress, Reply, recorded_address};
+use super::facts::{Answer, Conf, NoAnswer, NodeInfo, PeerAddress, Reply, recorded_address};
 
 /// Most addresses that one inquiry asks. Those that it begins with are always asked.
 const MAX_ADDRESSES: usize = 2048;
 
-/// Asks the process at an address, which should be this node. The error is text for operators.
-pub trait Ask: Fn(NodeId, &str) -> Result<Reply, String> + Clone + Send + 'static {}
+/// Asks the process at an address, which should be this node.
+pub trait Ask: Fn(NodeId, &str) -> Result<Reply, NoAnswer> + Clone + Send + 'static {}
 
-impl<F: Fn(NodeId, &str) -> Result<Reply, String> + Clone + Send + 'static> Ask for F {}
+impl<F: Fn(NodeId, &str) -> Result<Reply, NoAnswer> + Clone + Send + 'static> Ask for F {}
 
 /// Asks at the addresses of the own log and conf file and at `further` ones at the same time, and
 /// then at those that the answers name. Each further address comes with [`Answer::is_expected`].
@@ -42,7 +42,7 @@ pub(super) fn inquire(
             let ask = ask.clone();
             let name = conf.name.clone();
             FiberBuilder::new().name("introduce").spawn(move || {
-                let reply = ask(id, &address).and_then(|reply| check(reply, id, &name));
+                let reply = ask(id, &address).and_then(|reply| Ok(check(reply, id, &name)?));
                 Answer { id, address, is_expected, reply }
             })
         };

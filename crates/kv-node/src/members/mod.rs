@@ -21,6 +21,7 @@
 //! | [`facts`] | what a node says about itself, and what it knows when it decides |
 //! | [`rules`] | from facts to a step |
 //! | [`step`] | what a node does next |
+//! | [`situation`] | what a node reports while it waits |
 //! | [`upkeep`] | the part of the rules by which a leader keeps the list true |
 //! | [`refusals`] | the part that says which directories must not be used |
 //! | [`claims`] | the part by which the claims of stand-ins spread and end |
@@ -55,6 +56,7 @@ pub mod recover;
 mod refusals;
 mod roster;
 mod rules;
+mod situation;
 mod start;
 mod step;
 pub mod undo;
@@ -68,15 +70,15 @@ mod tests;
 
 pub use agent::{Agent, Host, StartError};
 pub use changes::{Change, ChangeFailure, change};
-pub use facts::{Conf, Holds, Question, Reply, Zone};
+pub use facts::{Conf, Holds, NoAnswer, Question, Reply, Zone};
 pub(crate) use facts::{Data, NodeInfo, StandIn};
 pub use inquiry::Ask;
 pub use occasion::Occasion;
 pub use recover::{RecoverError, Survivor};
 pub use recover::{Recoverable, recover};
 pub use roster::Roster;
-pub(crate) use rules::NO_MAJORITY;
 pub use rules::VOTE_FLAG;
+pub use situation::Shortage;
 pub use start::Start;
 pub use undo::Undone;
 pub use undo::{check_unaffected, undo};

@@ -185,6 +185,12 @@ fn push<T>(list: &mut Vec<T>, item: T) {
     list.drain(..list.len().saturating_sub(KEPT));
 }
 
+/// The words in the file [`REFUSED`] of a directory that the recovery of `cluster` has stopped. An
+/// undo looks for them, also in the files of earlier releases, so they are a stored format.
+pub(super) fn succeeded_by(cluster: u64) -> String {
+    format!("the cluster {cluster:016x}, and this directory is from before that")
+}
+
 /// Reads a file of the directory; `None` if there is none. Blocks the thread.
 pub fn read<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<String>> {
     let file = match disk.open(path) {

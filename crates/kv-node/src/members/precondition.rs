@@ -5,11 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::facts::{Facts, Peer, recency, succeeds};
+use super::facts::{Facts, NoAnswer, Peer, recency, succeeds};
 use super::rules::{deadlock, newest};
-
-/// Words in the error of a node that runs, but does not accept the secret or the TLS settings.
-const REJECTIONS: [&str; 4] = ["login failed", "cluster secret", "certificate", "does not speak TLS"];
 
 /// Why the stopped node of `facts` must not be recovered.
 pub(super) fn objection(facts: Facts<'_>) -> Option<String> {
@@ -38,9 +35,7 @@ pub(super) fn objection(facts: Facts<'_>) -> Option<String> {
         ));
     }
     for answer in facts.answers {
-        if let Err(reason) = &answer.reply
-            && REJECTIONS.iter().any(|words| reason.contains(words))
-        {
+        if let Err(NoAnswer { reason, is_refusal: true }) = &answer.reply {
             return Some(format!(
                 "node {} at {} runs, but cannot be asked: {reason}. Use the settings and the environment of the node",
                 answer.id, answer.address

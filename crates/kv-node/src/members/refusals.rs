@@ -2,6 +2,7 @@
 //! that another one has replaced. Pure, as all rules.
 
 use super::facts::{Data, Facts, Peer, is_majority, recorded_address};
+use super::notes;
 use super::step::{PEER_TIMEOUT, Step};
 
 /// What to do with a directory that must not be used.
@@ -40,9 +41,10 @@ pub(super) fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
         let other = stranger.data.cluster;
         if stranger.data.succeeds(data) && (is_member(&stranger) || is_reached(stranger)) {
             let reason = format!(
-                "`kvserver recover` has made node {id} the cluster {other:016x}, and this directory is from before that. If it \
+                "`kvserver recover` has made node {id} {}. If it \
                  has later writes, save them with `kvserver backup`. To add this node to it, {START_EMPTY}, with --join. \
-                 If the recovery was a mistake, stop that cluster, and run `kvserver recover --undo {other:016x}` on each node"
+                 If the recovery was a mistake, stop that cluster, and run `kvserver recover --undo {other:016x}` on each node",
+                notes::succeeded_by(other)
             );
             return refuse(reason, true);
         }

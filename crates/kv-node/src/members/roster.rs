@@ -21,6 +21,7 @@ use super::facts::{
 use super::gate::{self, Votes};
 use super::notes::{self, Notes};
 use super::random_number;
+use super::situation::{Shortage, Situation};
 use super::start::Start;
 
 /// Most callers that are kept for the next round. Further ones call again.
@@ -52,8 +53,7 @@ pub(super) struct State {
     /// As they are on disk.
     pub(super) notes: Notes,
     pub(super) votes: Votes,
-    /// What an operator should know.
-    pub(super) note: String,
+    pub(super) situation: Situation,
     /// Why the last round could not change the list of members.
     pub(super) upkeep_error: Option<String>,
     /// Whether the last round has found that this directory counts.
@@ -247,7 +247,12 @@ impl<S: StateMachine> Roster<S> {
 
     /// What an operator should know about the place of this node; mostly empty.
     pub(crate) fn note(&self) -> String {
-        self.state.lock(|state| state.note.clone())
+        self.state.lock(|state| state.situation.text.clone())
+    }
+
+    /// The data that the node waits for.
+    pub(crate) fn shortage(&self) -> Shortage {
+        self.state.lock(|state| state.situation.shortage)
     }
 
     /// See [`Data::ancestors`].

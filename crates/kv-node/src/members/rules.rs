@@ -38,6 +38,7 @@ use super::facts::{
 use super::gate::Votes;
 use super::occasion::Occasion;
 use super::refusals::{START_EMPTY, is_rival, refusal, rivalry};
+use super::situation::{Shortage, Situation};
 use super::step::{Loss, PEER_TIMEOUT, Service, Step};
 use super::upkeep::{Upkeep, upkeep};
 use super::witnesses;
@@ -90,28 +91,28 @@ fn without_data(facts: Facts<'_>) -> Step {
     }
     if clusters.len() > 1 {
         let of = |peer: &Peer<'_>| format!("{} has {:016x}", peer.answer.address, peer.data.cluster);
-        return Step::Wait(format!(
+        return Step::Wait(Situation::without_data(format!(
             "this node has no data, and nodes of several clusters with the same name answer: {}. Correct the addresses in the \
              configuration file, or stop the nodes of the wrong cluster",
             peers.iter().map(of).collect::<Vec<_>>().join(", ")
-        ));
+        )));
     }
     let cluster = clusters.first().copied().unwrap_or(0);
     peers.retain(|peer| peer.data.is_of(cluster));
     let Some(newest) = newest(peers.iter().map(|peer| peer.data)) else {
-        return Step::Wait(format!(
+        return Step::Wait(Situation::without_data(format!(
             "this node has no data, and waits for a node that knows the members. Node {} has not received them yet",
             numbers(peers.iter().map(|peer| peer.node.id).collect::<BTreeSet<_>>())
-        ));
+        )));
     };
     match newest.members.get(own.id) {
         Some(listed) if listed.incarnation == own.incarnation => Step::Enter { cluster },
         Some(_) => rejoin(facts, &peers, newest, cluster),
         // Without a leader the list may be an old one.
-        None if newest.leader.is_none() => Step::Wait(format!(
+        None if newest.leader.is_none() => Step::Wait(Situation::without_data(format!(
             "this node has no data and is not among the members {}. It waits until they have a leader",
             numbers(ids(&newest.members))
-        )),
+        ))),
         None if facts.conf.joins => Step::Enter { cluster },
         None => Step::Refuse {
             reason: format!(
@@ -130,26 +131,28 @@ fn without_data(facts: Facts<'_>) -> Step {
 fn found(facts: Facts<'_>) -> Step {
     let Facts { conf, own, .. } = facts;
     if let Some(reason) = outdated(facts, |id| conf.nodes.contains_key(&id)) {
-        return Step::Wait(reason);
+        return Step::Wait(reason.into());
     }
     if conf.joins {
-        return Step::Wait("this node waits for a cluster that it can join".to_owned());
+        return Step::Wait(Situation::without_data(
+            "this node waits for a cluster that it can join".to_owned(),
+        ));
     }
     if facts.is_called {
-        return Step::Wait(
+        return Step::Wait(Situation::without_data(
             "this node has no data, and a running cluster sends it messages. Name the nodes of that cluster in the configuration file"
                 .to_owned(),
-        );
+        ));
     }
     let is_unheard =
         |answer: &&Answer| answer.is_expected && answer.reply.is_err() && conf.address(answer.id).is_none();
     let unheard: Vec<NodeId> = facts.answers.iter().filter(is_unheard).map(|answer| answer.id).collect();
     if !unheard.is_empty() {
-        return Step::Wait(format!(
+        return Step::Wait(Situation::without_data(format!(
             "this node has no data, and waits for the members in its file `peers`: {}. If they are lost for good, \
              {START_EMPTY}",
             silence(facts, &unheard)
-        ));
+        )));
     }
     let is_configured = |id, address| id != own.id && conf.address(id) == Some(address);
     let empty = facts
@@ -159,13 +162,13 @@ fn found(facts: Facts<'_>) -> Step {
     if let Some(other) =
         empty.iter().find(|node| !node.configured.is_empty() && node.configured != own.configured)
     {
-        return Step::Wait(format!(
+        return Step::Wait(Situation::without_data(format!(
             "this node has no data. Its configuration file names the nodes {}, and that of node {} names {}. A new cluster begins when \
              all configuration files name the same nodes",
             numbers(own.configured.iter().copied()),
             other.id,
             numbers(other.configured.iter().copied())
-        ));
+        )));
     }
     let is_missing = |id: &NodeId| *id != own.id && !empty.iter().any(|node| node.id == *id);
     let missing: Vec<NodeId> = conf.nodes.keys().copied().filter(is_missing).collect();
@@ -184,14 +187,14 @@ fn found(facts: Facts<'_>) -> Step {
     };
     match missing.is_empty() {
         true if is_first && facts.uptime >= LISTENING => Step::Found(founders(facts, &empty)),
-        true => Step::Wait(String::new()),
+        true => Step::Wait(Situation::default()),
         false if may_force && facts.uptime >= PEER_TIMEOUT => Step::Found(founders(facts, &empty)),
-        false => Step::Wait(format!(
+        false => Step::Wait(Situation::without_data(format!(
             "this node has no data, and waits for {}.{advice} A new cluster begins when all its nodes can be reached. Only if none of \
              them has ever had data, and these are to join later: once a majority runs, restart this node with \
              {VOTE_FLAG}={occasion}",
             silence(facts, &missing)
-        )),
+        ))),
     }
 }
 
@@ -223,14 +226,14 @@ fn founders(facts: Facts<'_>, empty: &[&NodeInfo]) -> Membership {
 fn rejoin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, cluster: u64) -> Step {
     let own = facts.own;
     if let Some(reason) = twin(facts, peers, newest) {
-        return Step::Wait(reason);
+        return Step::Wait(reason.into());
     }
     let silent = silent_voters(facts, newest);
     if !silent.is_empty() && facts.uptime < PEER_TIMEOUT {
         return Step::Wait(format!(
             "this node has lost its data. Before it joins again it asks the others for their terms, and waits for {}",
             silence(facts, &silent)
-        ));
+        ).into());
     }
     let may_force =
         own.holds == Holds::Nothing && occasion(facts, peers, newest).is_some_and(|it| facts.conf.forces(it));
@@ -238,15 +241,14 @@ fn rejoin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, cluster: u64) -> 
     let stand_in = match is_majority(&newest.members, |id| holder(peers, newest, id).is_some()) {
         true => None,
         false if let Some(reason) = outdated(facts, |id| newest.members.get(id).is_some()) => {
-            return Step::Wait(reason);
+            return Step::Wait(reason.into());
         }
         false => match stand_in(facts, peers, newest, may_force) {
             Some(stand_in) => Some(stand_in),
             None => {
-                return Step::Wait(format!(
-                    "this node has lost its data, and {}",
-                    lost_majority(facts, peers, newest)
-                ));
+                return Step::Wait(
+                    lost_majority(facts, peers, newest).after("this node has lost its data, and "),
+                );
             }
         },
     };
@@ -297,7 +299,7 @@ fn occasion(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Option<Occas
 }
 
 /// Says that too few voters have their data, and what to do.
-fn lost_majority(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> String {
+fn lost_majority(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Situation {
     let own = facts.own;
     let is_holder = |id: NodeId| held(facts, peers, newest, id).is_some();
     let voters: Vec<NodeId> = newest.members.quorum().voters().collect();
@@ -310,27 +312,26 @@ fn lost_majority(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> String 
     if !missing.is_empty() {
         text += &format!(". It waits for {}", silence(facts, &missing));
     }
-    text += &format!(
-        ". Start these nodes or fix the connection to them, and bring back missing directories. {}",
-        last_resort(facts, peers)
-    );
+    text += ". Start these nodes or fix the connection to them, and bring back missing directories. ";
+    let mut situation = last_resort(facts, peers).after(&text);
     if let Some(occasion) = occasion(facts, peers, newest).filter(|_| own.holds == Holds::Nothing) {
-        text += &format!(", or start this node with {VOTE_FLAG}={occasion}");
+        situation.text += &format!(", or start this node with {VOTE_FLAG}={occasion}");
     }
-    text
+    situation
 }
 
 /// Says how to go on with the most recent log.
-fn last_resort(facts: Facts<'_>, peers: &[Peer<'_>]) -> String {
+fn last_resort(facts: Facts<'_>, peers: &[Peer<'_>]) -> Situation {
     let own = facts.own;
     let logs =
         peers.iter().map(|peer| (peer.node.id, peer.data)).chain(own.data().map(|data| (own.id, data)));
     let logs = logs.filter(|(_, data)| !data.members.is_empty() || data.last != EntryId::default());
     let best = logs.max_by_key(|(id, data)| (recency(data.last), *id)).map_or(own.id, |(id, _)| id);
-    format!(
+    let text = format!(
         "If they are lost for good, acknowledged writes may be lost: to go on with what is left, stop node {best} and run \
          `kvserver recover` there"
-    )
+    );
+    Situation { text, shortage: Shortage { has_no_data: false, survivor: Some(best.0) } }
 }
 
 /// Damaged files may be the last copy, so they give way only to data of the others.
@@ -340,11 +341,14 @@ fn with_damage(facts: Facts<'_>) -> Step {
         Step::Found(_) if is_alone => return Step::Refuse { reason: String::new(), is_final: false },
         Step::Found(_) => "no other node has data".to_owned(),
         Step::Enter { .. } | Step::Refuse { .. } => "it is no member of the cluster any more".to_owned(),
-        Step::Wait(reason) if reason.is_empty() => return Step::Wait(reason),
-        Step::Wait(reason) => return Step::Wait(format!("the data of this node is damaged; {reason}")),
+        Step::Wait(situation) if situation.text.is_empty() => return Step::Wait(situation),
+        Step::Wait(mut situation) => {
+            situation.shortage.has_no_data = false;
+            return Step::Wait(situation.after("the data of this node is damaged; "));
+        }
         step => return step,
     };
-    Step::Wait(format!("the data of this node is damaged, and {reason}. Restore the damaged file"))
+    Step::Wait(format!("the data of this node is damaged, and {reason}. Restore the damaged file").into())
 }
 
 fn with_data(facts: Facts<'_>, data: &Data) -> Step {
@@ -374,13 +378,13 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
         {
             return Step::StandIn(claim);
         }
-        let reason = twin.unwrap_or_else(|| match problem {
-            Some(problem) => format!("the members know this node with other data, and {problem}"),
-            None => {
-                "its earlier data is lost; it gets it back from the others, and votes after that".to_owned()
-            }
+        let situation = twin.map(Situation::from).unwrap_or_else(|| match problem {
+            Some(problem) => problem.after("the members know this node with other data, and "),
+            None => "its earlier data is lost; it gets it back from the others, and votes after that"
+                .to_owned()
+                .into(),
         });
-        return Step::Replace(reason);
+        return Step::Replace(situation);
     }
 
     let claim = data.stand_ins.iter().rfind(|it| (it.node, it.incarnation) == (own.id, own.incarnation));
@@ -401,18 +405,18 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
         *id == own.id || peers.iter().any(|peer| peer.node.id == *id && newest.counts(peer.node))
     };
     let absent: Vec<NodeId> = ids(&newest.members).into_iter().filter(|id| !is_there(id)).collect();
-    let note = match problem {
-        _ if let Some(reason) = refused => reason,
+    let situation = match problem {
+        _ if let Some(reason) = refused => reason.into(),
         _ if newest.members.is_empty() && !has_leader && facts.waited >= PEER_TIMEOUT => format!(
             "it has not received the members yet, and none of them answers. Start them. If all their directories are lost \
              for good, {START_EMPTY}"
-        ),
-        Some(problem) => format!("{NO_MAJORITY}: {problem}"),
+        ).into(),
+        Some(problem) => problem.after("no leader can be elected without more data: "),
         None if claim.is_some() && has_leader && !absent.is_empty() => format!(
             "it votes in the place of its lost directory, and waits for node {}. Start that node, or use `kvctl member remove`",
             numbers(absent.iter().copied())
-        ),
-        None => facts.peers().find(|peer| is_rival(data, peer)).map(rivalry).unwrap_or_default(),
+        ).into(),
+        None => facts.peers().find(|peer| is_rival(data, peer)).map(rivalry).unwrap_or_default().into(),
     };
     let is_unrecorded = data.members.get(own.id).is_some_and(|listed| !is_recorded(listed, own.incarnation));
     let upkeep = match data.leader {
@@ -421,19 +425,16 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
         _ => Upkeep::Done,
     };
     let is_settled = data.leader.is_some()
-        && note.is_empty()
+        && situation.text.is_empty()
         && data.remembers
         && absent.is_empty()
         && claim.is_none()
         && upkeep == Upkeep::Done;
-    Step::Serve(Service { votes, note, upkeep, is_settled })
+    Step::Serve(Service { votes, situation, upkeep, is_settled })
 }
 
-/// How the note of a node in a [`deadlock`] begins.
-pub(crate) const NO_MAJORITY: &str = "no leader can be elected without more data";
-
 /// Says why the voters cannot elect a leader with the data that they have, if that is so.
-pub(super) fn deadlock(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Option<String> {
+pub(super) fn deadlock(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Option<Situation> {
     let members = &newest.members;
     let held = |id| held(facts, peers, newest, id);
     if members.is_empty() {
@@ -441,10 +442,9 @@ pub(super) fn deadlock(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> O
     } else if !is_majority(members, |id| held(id).is_some()) {
         Some(lost_majority(facts, peers, newest))
     } else if members.quorum().voters().filter_map(held).all(|data| data.members != *members) {
-        Some(format!(
+        Some(last_resort(facts, peers).after(
             "no voter that answers has the newest list of members, so some directories are older copies. Bring back the newest \
-             ones. {}",
-            last_resort(facts, peers)
+             ones. ",
         ))
     } else {
         None
@@ -512,7 +512,7 @@ fn silence(facts: Facts<'_>, nodes: &[NodeId]) -> String {
             .map(|answer| &answer.reply)
         {
             None => "its address is not known",
-            Some(Err(reason)) => reason,
+            Some(Err(no_answer)) => &no_answer.reason,
             Some(Ok(reply)) => match (reply.node.data(), facts.own.data()) {
                 (Some(theirs), Some(own)) if !theirs.is_of(own.cluster) => "it has data of another cluster",
                 (Some(_), _) => "it has another directory than the members know",

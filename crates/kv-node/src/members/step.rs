@@ -6,6 +6,7 @@ use raft_core::core::{Membership, Term};
 
 use super::facts::StandIn;
 use super::gate::Votes;
+use super::situation::Situation;
 use super::upkeep::Upkeep;
 
 /// How long silent nodes are waited for before a node goes on without them.
@@ -14,8 +15,8 @@ pub(super) const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 /// What a node does next. Texts are for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Ask again. The reason is empty if the wait is short.
-    Wait(String),
+    /// Ask again. The text is empty if the wait is short.
+    Wait(Situation),
     /// End the process.
     Refuse {
         reason: String,
@@ -30,7 +31,7 @@ pub(super) enum Step {
     Join(Loss),
     /// Go on with a directory that the list does not have, and give no vote until the leader has
     /// recorded it.
-    Replace(String),
+    Replace(Situation),
     /// Let this directory vote in the place of the listed one.
     StandIn(StandIn),
     /// Take part.
@@ -53,8 +54,7 @@ pub(super) struct Loss {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Service {
     pub(super) votes: Votes,
-    /// What an operator should know; mostly empty.
-    pub(super) note: String,
+    pub(super) situation: Situation,
     pub(super) upkeep: Upkeep,
     /// Whether there is no reason to ask again before something changes.
     pub(super) is_settled: bool,

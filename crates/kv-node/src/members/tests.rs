@@ -367,10 +367,37 @@ fn a_first_node_without_data_waits_for_the_members_that_it_has_heard_of() {
     for holds in [Holds::Nothing, Holds::Damage] {
         let lone = case(NodeInfo { holds, ..empty(0) }, [empty(1)]).with(|it| {
             it.conf.nodes.retain(|id, _| id.0 == 0);
-            it.answers[0].reply = Err("silent".to_owned());
+            it.answers[0].reply = Err("silent".to_owned().into());
         });
         lone.says("Wait", "node 1 (silent)");
     }
+}
+
+#[test]
+fn a_waiting_node_reports_in_fields_whether_it_is_empty_and_which_node_to_recover() {
+    let shortage = |case: Case| match case.step() {
+        Step::Wait(situation) | Step::Serve(Service { situation, .. }) => {
+            (situation.shortage.has_no_data, situation.shortage.survivor)
+        }
+        step => panic!("{step:?}"),
+    };
+    assert_eq!(shortage(case(empty(0), [empty(1)])), (true, None));
+    assert_eq!(shortage(case(empty(0), []).with(|it| it.conf.joins = true)), (true, None));
+    assert_eq!(shortage(case(NodeInfo { holds: Holds::Damage, ..empty(0) }, [empty(1)])), (false, None));
+    assert_eq!(shortage(case(empty(0), [member(1, &[0, 1, 2]), empty(2)])), (false, Some(1)));
+    assert_eq!(shortage(case(member(1, &[0, 1, 2]), [empty(0), empty(2)])), (false, Some(1)));
+}
+
+#[test]
+fn a_recovery_is_refused_beside_a_node_that_refuses_the_question_whatever_it_says() {
+    let objects = |is_refusal| {
+        let alone = case(member(0, &[0, 1, 2]), [empty(1)]).with(|it| {
+            let reason = "login failed".to_owned();
+            it.answers[0].reply = Err(super::NoAnswer { reason, is_refusal });
+        });
+        super::precondition::objection(alone.facts()).is_some()
+    };
+    assert_eq!([objects(true), objects(false)], [true, false]);
 }
 
 #[test]

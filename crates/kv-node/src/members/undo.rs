@@ -99,7 +99,7 @@ fn restore<D: Disk>(disk: &D, dir: &Path, kept: &Path) -> io::Result<PathBuf> {
 
 fn readmit<D: Disk>(disk: &D, dir: &Path, cluster: u64) -> io::Result<Undone> {
     let path = dir.join(notes::REFUSED);
-    let cause = format!("the cluster {cluster:016x}, and this directory is from before that");
+    let cause = notes::succeeded_by(cluster);
     if !notes::read(disk, &path)?.is_some_and(|reason| reason.contains(&cause)) {
         return Ok(Undone::Nothing);
     }

@@ -4,8 +4,10 @@
 use std::ops::Deref;
 
 use kv_process::sorting::SharedSort as _;
-use kv_protocol::command::{Member, NodeStatus};
+use kv_protocol::command::{Member, NodeStatus, Role};
 use serde::{Deserialize, Serialize};
+
+use crate::members::Shortage;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct FullStatus {
@@ -23,9 +25,21 @@ pub struct FullStatus {
     /// The members that are witnesses. [`NodeStatus::members`] has the others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub witnesses: Vec<Member>,
+    /// The data that the node waits for. It is present whenever the node has a note.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shortage: Option<Shortage>,
 }
 
 impl FullStatus {
+    /// Whether the node has data, and says that the voters cannot elect a leader without more.
+    pub(crate) fn lacks_majority(&self) -> bool {
+        match self.shortage {
+            Some(shortage) => shortage.survivor.is_some() && self.role != Role::Starting,
+            // A node of 0.6.0 has no such field. Delete this when no upgrade starts from 0.6.0.
+            None => self.note.starts_with("no leader can be elected without more data"),
+        }
+    }
+
     /// The data nodes and the witnesses, in ascending order.
     pub fn all_members(&self) -> Vec<Member> {
         let mut all = [&self.members[..], &self.witnesses].concat();

@@ -10,7 +10,7 @@ use kv_protocol::wire::proto::{
 };
 use raft_core::core::{EntryId, Membership, NodeId};
 
-use crate::members::{Data, Holds, NodeInfo, Question, Reply, StandIn, Start, Zone};
+use crate::members::{Data, Holds, NoAnswer, NodeInfo, Question, Reply, StandIn, Start, Zone};
 
 /// Encodes everything but the fields for nodes outside of the cluster.
 pub fn encode(node: &NodeInfo) -> Acquaintance {
@@ -117,12 +117,17 @@ pub fn ask_over(
     id: NodeId,
     question: &Question,
     deadline: Instant,
-) -> Result<Reply, String> {
+) -> Result<Reply, NoAnswer> {
     let start = question.start.map(|start| start.encode()).unwrap_or_default();
     let caller = question.caller.as_ref().map(|(_, caller)| encode(caller));
     let request = MeetRequest { question: Some(IntroduceRequest { from: own.0, start }), to: id.0, caller };
     let answer =
-        KvMeetingClient::new(channel.clone()).meet(&request, deadline).map_err(|error| error.to_string())?;
+        KvMeetingClient::new(channel.clone()).meet(&request, deadline).map_err(|error| NoAnswer {
+            reason: error.to_string(),
+            is_refusal: error
+                .status()
+                .map_or_else(|| channel.refusal().is_some(), kv_protocol::wire::is_refusal),
+        })?;
     let is_outdated = answer.node.as_ref().is_some_and(|node| node.is_outdated);
     let mut node = decode(answer)?;
     // A recovered cluster has no founders. Without an answer, its ID shows its parent.

@@ -21,7 +21,7 @@ use crate::auth::certificates::Certificates;
 use crate::auth::users::Auth;
 use crate::drift::DriftCheck;
 use crate::group::Group;
-use crate::members::Roster;
+use crate::members::{Roster, Shortage};
 use crate::peers::connections::Peers;
 use crate::peers::full_status::{ArchiveStatus, FullStatus};
 use crate::peers::health::FailureDetector;
@@ -232,9 +232,17 @@ impl StatusReporter {
         })
     }
 
+    /// The data that the node waits for. A node that is no member any more waits for none.
+    pub fn shortage(&self) -> Shortage {
+        let is_outside = self.group.replica.get().is_some() && self.members.outside().is_some();
+        if is_outside { Shortage::default() } else { self.roster.shortage() }
+    }
+
     pub fn full_status(&self) -> FullStatus {
+        let node = self.status_now();
         FullStatus {
-            node: self.status_now(),
+            shortage: (!node.note.is_empty()).then(|| self.shortage()),
+            node,
             archive: self.archive_status(),
             max_log_rate: self.space.asked_rate(),
             is_witness: self.group.config.is_witness,

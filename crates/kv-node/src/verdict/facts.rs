@@ -8,7 +8,6 @@ use kv_protocol::command::{BackupStatus, Health, NodeStatus, Role};
 use kv_protocol::slots::{Breach, ShardId};
 use serde::{Deserialize, Serialize};
 
-use crate::members::NO_MAJORITY;
 use crate::peers::full_status::FullStatus;
 
 #[derive(Clone, Debug, Default)]
@@ -221,6 +220,6 @@ impl NodeFacts {
 
     /// Whether it says that the voters with data are no majority.
     pub(super) fn lacks_majority(&self) -> bool {
-        self.status.as_ref().is_some_and(|status| status.note.starts_with(NO_MAJORITY))
+        self.status.as_ref().is_some_and(FullStatus::lacks_majority)
     }
 }

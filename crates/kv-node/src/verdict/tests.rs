@@ -4,7 +4,7 @@ use kv_protocol::command::{BackupStatus, Health, MemberHealth, NodeStatus, Role}
 use kv_protocol::slots::Slots;
 
 use super::*;
-use crate::members::NO_MAJORITY;
+use crate::members::Shortage;
 use crate::peers::full_status::{ArchiveStatus, FullStatus};
 
 const NOW_MS: u64 = 1_800_000_000_000;
@@ -46,6 +46,12 @@ fn depose(shard: &mut ShardFacts, note: &str) {
         status.node.leader_id = None;
         status.node.role = Role::PreCandidate;
         note.clone_into(&mut status.node.note);
+    }
+}
+
+fn report_survivor(shard: &mut ShardFacts, survivor: Option<u64>) {
+    for status in shard.nodes.iter_mut().filter_map(|node| node.status.as_mut()) {
+        status.shortage = Some(Shortage { has_no_data: false, survivor });
     }
 }
 
@@ -106,7 +112,8 @@ fn a_shard_that_does_not_answer_makes_the_store_unavailable() {
 fn voters_that_are_off_bring_no_advice_to_recover() {
     let mut facts = store(1);
     (0..2).for_each(|node| kill(&mut facts.shards[0], node));
-    depose(&mut facts.shards[0], &format!("{NO_MAJORITY}: run `kvserver recover`"));
+    depose(&mut facts.shards[0], "run `kvserver recover`");
+    report_survivor(&mut facts.shards[0], Some(2));
     let verdict = judge(&facts);
     assert_eq!(verdict.verdict, State::Unavailable);
     assert_eq!(
@@ -117,9 +124,16 @@ fn voters_that_are_off_bring_no_advice_to_recover() {
 
 #[test]
 fn an_election_is_no_loss_of_the_quorum_but_lost_data_is() {
-    for (note, kind, problems) in [("", Kind::NoLeader, 1), (NO_MAJORITY, Kind::NoQuorum, 4)] {
+    let of_0_6 = "no leader can be elected without more data";
+    for (note, survivor, kind, problems) in [
+        ("", None, Kind::NoLeader, 1),
+        ("any words", Some(Some(2)), Kind::NoQuorum, 4),
+        (of_0_6, Some(None), Kind::NoLeader, 4),
+        (of_0_6, None, Kind::NoQuorum, 4),
+    ] {
         let mut facts = store(1);
         depose(&mut facts.shards[0], note);
+        survivor.into_iter().for_each(|survivor| report_survivor(&mut facts.shards[0], survivor));
         let verdict = judge(&facts);
         assert_eq!((verdict.verdict, verdict.problems[0].kind), (State::Unavailable, kind));
         assert_eq!(verdict.problems.len(), problems);

@@ -312,6 +312,10 @@ impl Cluster for Api {
         self.members.witnesses_now()
     }
 
+    fn shortage(&self) -> kv_node::members::Shortage {
+        self.reporter.shortage()
+    }
+
     fn leader(&self) -> Option<u64> {
         Some(self.members.known_leader()?.0)
     }

@@ -55,7 +55,7 @@ impl Operator {
         let disk = Arc::new(machine.disk.clone());
         let directory = Recoverable::open(self.world.replica_config(id), Journal::default(), disk)?;
         let world = Arc::clone(&self.world);
-        let ask = move |_: NodeId, address: &str| world.ask(id, address);
+        let ask = move |_: NodeId, address: &str| Ok(world.ask(id, address)?);
         if !ignores_members
             && !directory.is_only_voter(&machine.conf)
             && let Some(objection) = directory.check(&machine.conf)(ask)

@@ -31,7 +31,7 @@ impl MemberView {
         deadline: Instant,
     ) -> Result<Reply, String> {
         let channel = self.channel_at(id, address)?;
-        ask_over(channel, self.group.id(), id, question, deadline)
+        ask_over(channel, self.group.id(), id, question, deadline).map_err(|no_answer| no_answer.reason)
     }
 
     /// The Raft channel to node `id` if it leads to `address`, else one of the pool.

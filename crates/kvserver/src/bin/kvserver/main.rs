@@ -24,7 +24,7 @@ use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
 use kv_config::Config;
-use kv_config::{ENVIRONMENT_PREFIX, MAX_NODE_ID, quote, reference_for};
+use kv_config::{ConfigError, ENVIRONMENT_PREFIX, MAX_NODE_ID, quote, reference_for};
 use kv_node::auth::certificates;
 use kv_node::members::Occasion;
 use kvserver::daemon;
@@ -187,11 +187,16 @@ impl SettingArguments {
 
     /// Reads the configuration file, or without one the settings of a single node.
     fn load(&self) -> Result<Config, String> {
+        self.load_or(|error| error.to_string())
+    }
+
+    /// As [`SettingArguments::load`], but `explain` makes the text of an error in the settings.
+    fn load_or(&self, explain: impl FnOnce(ConfigError) -> String) -> Result<Config, String> {
         let loaded = match &self.file {
             Some(file) => Config::load_with_remarks(file, environment(), self.flags()?),
             None => single::load(&self.flags()?),
         };
-        let (config, remarks) = loaded.map_err(|error| error.to_string())?;
+        let (config, remarks) = loaded.map_err(explain)?;
         for remark in remarks {
             say!("kvserver: note: {remark}");
         }
@@ -313,8 +318,9 @@ fn run_node(arguments: &NodeArguments) -> Result<(), String> {
 }
 
 fn check(settings: &SettingArguments) -> Result<(), String> {
-    let config = settings.load().map_err(|error| {
-        let is_of_redis = error.contains("is a setting of Redis");
+    let config = settings.load_or(|error| {
+        let is_of_redis = matches!(error, ConfigError::OfRedis { .. });
+        let error = error.to_string();
         let Some(equal) = redis_server::equal_conf(settings.conf_file()).filter(|_| is_of_redis) else {
             return error;
         };
