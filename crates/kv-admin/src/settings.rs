@@ -48,7 +48,7 @@ impl StoredSettings {
     }
 
     /// See [`Execute::keep_settings`](kv_listeners::api::Execute::keep_settings).
-    pub fn store_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {
+    pub fn store_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<(), Error> {
         let call = |&(name, value): &(&str, i64)| {
             let key = reserved::key(reserved::SETTING, name.as_bytes());
             // With the value of the conf file, the conf files decide again. Those of shards may
@@ -73,7 +73,7 @@ impl StoredSettings {
         }
         self.barrier.await_own_state(deadline);
         self.record_overrides();
-        Ok(true)
+        Ok(())
     }
 
     fn run_program(&self, program: Program, deadline: Instant) -> Answer<Program> {

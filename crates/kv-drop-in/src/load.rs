@@ -272,7 +272,7 @@ impl Start {
         let cache_bytes = setting(POLICY_SETTING).and(setting(MEMORY_SETTING));
         let set_limit = |bytes| {
             let result = node.keep_settings(&[(MEMORY_SETTING, bytes)], deadline());
-            result.map(drop).map_err(|error| format!("cannot apply maxmemory: {error}"))
+            result.map_err(|error| format!("cannot apply maxmemory: {error}"))
         };
         cache_bytes.map_or(Ok(()), |bytes| set_limit(bytes.max(LOADING_LIMIT_BYTES)))?;
         let config = self.config.clone();

@@ -72,12 +72,11 @@ pub trait Administer {
     /// configuration file.
     fn setting(&self, name: &str) -> Option<i64>;
 
-    /// Changes settings on all nodes, all of them or none. Returns false if they cannot be kept
-    /// with the data: the caller then changes its own.
+    /// Changes settings on all nodes, all of them or none.
     ///
     /// # Errors
     /// Fails for the same reasons as a write.
-    fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error>;
+    fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<(), Error>;
 
     /// The error for each command that a client queues in a transaction now, if there is one.
     fn refusal_to_queue(&self) -> Option<&'static str>;

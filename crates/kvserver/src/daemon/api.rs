@@ -107,7 +107,7 @@ impl Administer for Api {
         self.group.setting(name)
     }
 
-    fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {
+    fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<(), Error> {
         self.stored_settings.store_settings(settings, deadline)
     }
 }

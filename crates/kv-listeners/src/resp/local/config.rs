@@ -223,24 +223,13 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), ErrorLine>
     Ok(())
 }
 
-/// Changes settings on all nodes if they can be kept with the data, and else on this one.
+/// Changes settings on all nodes.
 fn keep(context: &mut Context<'_>, changes: Vec<(&str, i64)>) -> Result<(), Error> {
     if changes.is_empty() {
         return Ok(());
     }
-    let server = context.server;
-    let is_kept = context.ask_cluster(|server, deadline| server.node.keep_settings(&changes, deadline))?;
-    if is_kept {
-        server.follow_settings();
-    } else {
-        for (name, value) in changes {
-            match stored::find(name) {
-                Some((index, _)) => server.change_setting(index, value),
-                None if name == MEMORY => server.node.memory().set_own_limit(value.cast_unsigned()),
-                None => {}
-            }
-        }
-    }
+    context.ask_cluster(|server, deadline| server.node.keep_settings(&changes, deadline))?;
+    context.server.follow_settings();
     Ok(())
 }
 

@@ -278,7 +278,7 @@ fn a_setting_holds_on_all_nodes_and_after_a_change_of_the_leader() {
         let follower = cluster.follower();
         assert_eq!(
             cluster.node(follower).api().keep_settings(&[("maxmemory", 10)], time::now() + TIMEOUT),
-            Ok(true)
+            Ok(())
         );
         cluster.stop(leader);
         let node = cluster.node(cluster.leader());
