@@ -201,7 +201,7 @@ mod tests {
     #[test]
     fn a_file_that_is_created_replaced_or_extended_after_the_survey_is_refused() {
         let folder = tempfile::tempdir().unwrap();
-        let mut plan = Plan::new(&[], Default::default()).unwrap();
+        let mut plan = Plan::new(&[]).unwrap();
         plan.set_directory(folder.path().to_owned());
         plan.is_append_only = true;
         let append_only = folder.path().join(plan.append_only_name());

@@ -257,7 +257,7 @@ fn a_repeated_write_has_its_first_outcome_wherever_its_slot_is() {
         };
         let add = |sequence| send(sequence, Write::Increment { key: "n".into(), delta: 1 });
         let sum = |sum| Ok(Response::Written(Outcome::Integer(sum)));
-        let is_in = |shard| Err(Redirect { slot: slot(b"n"), owner: Some(shard) }.error().into());
+        let is_in = |shard| Err(Redirect { slot: slot(b"n"), owner: Some(shard) }.error());
         send(0, Write::OpenSession).unwrap();
         assert_eq!(add(1), sum(1));
         sharded.move_key("n", 1);
