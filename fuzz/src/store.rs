@@ -10,7 +10,7 @@ use fiber_runtime::time;
 use kv_config::{Config, quote};
 use kv_drop_in::syntax;
 use kv_listeners::resp;
-use kv_listeners::resp::decode::{Batch, Decoder};
+use kv_listeners::resp::decode::{Decoder, RequestBatch};
 use kv_protocol::command::Reply;
 use kv_protocol::source::{Link, Source, Step};
 use kv_store::keyspace::{Bounds, Pending, SubscriberCounts, WriteBatch};
@@ -71,7 +71,7 @@ pub fn redis_statistics(data: &[u8]) -> String {
 
 /// The words of all requests, and whether what follows them is refused.
 fn requests(bytes: &[u8], cut: usize) -> (Vec<Vec<Vec<u8>>>, bool) {
-    let (mut decoder, mut batch) = (Decoder::new(resp::Limits::default()), Batch::default());
+    let (mut decoder, mut batch) = (Decoder::new(resp::Limits::default()), RequestBatch::default());
     let (mut buffer, mut requests) = (bytes::BytesMut::new(), Vec::new());
     for part in bytes.chunks(cut) {
         buffer.extend_from_slice(part);

@@ -12,7 +12,7 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 use fiber_rpc::frame::{self, FrameLimits, HeaderRef, Kind};
 use fiber_runtime::sync::channel;
 use fiber_runtime::{Runtime, spawn, yield_now};
-use kv_listeners::resp::decode::{Batch, Decoder, Limits};
+use kv_listeners::resp::decode::{Decoder, Limits, RequestBatch};
 use kv_listeners::resp::encode::Output;
 use kv_protocol::command::Write;
 use kv_store::machine::KvMachine;
@@ -121,7 +121,7 @@ fn codecs(criterion: &mut Criterion) {
     let pipeline = request.repeat(REQUESTS);
     group.throughput(Throughput::Elements(REQUESTS as u64));
     let mut decoder = Decoder::new(Limits::default());
-    let mut batch = Batch::default();
+    let mut batch = RequestBatch::default();
     group.bench_function("resp_decode_16_sets", |bencher| {
         bencher.iter(|| {
             let mut buffer = BytesMut::from(pipeline.as_bytes());

@@ -14,8 +14,8 @@ use kv_node::topology::inquiries::Inquiries;
 use kv_process::background::Job;
 use kv_process::runtime::{at_once, spawn_for};
 use kv_protocol::slots::{
-    self, Action, Breach, BreachKind, Correction, FIRST_SHARD, Facts, Map, PERMIT_TIME, Routes, ShardId,
-    Slots, Step, Witness,
+    self, Action, Breach, BreachKind, Correction, FIRST_SHARD, Facts, LeaderReport, Map, PERMIT_TIME, Routes,
+    ShardId, Slots, Step,
 };
 
 /// The pause between two audits.
@@ -76,7 +76,7 @@ impl<'a> Audits<'a> {
         let auditor = self.auditor;
         let Some(facts) = auditor.gather_facts(routes) else { return Ok(BUSY_PERIOD) };
         if let Some(donor) = facts.donor() {
-            auditor.corrector.copy_at(&donor.leader, &facts.witnesses[0].leader)?;
+            auditor.corrector.copy_at(&donor.leader, &facts.reports[0].leader)?;
         }
         let verdict = facts.judge();
         self.breaches.update(verdict.breaches.iter().map(|it| (it.kind, it.shard)));
@@ -145,15 +145,15 @@ impl Auditor {
         let deadline = self.group.call_deadline(ANSWER_TIME);
         let answers = self.inquiries.inquire_at(&self.inquiries.addresses(map), own, inquiry(), deadline);
         let auditor =
-            self.inquiries.testimony(&inquiry()).into_witness().filter(|it| it.rank == map.rank())?;
-        let mut facts = Facts { map: Map::clone(map), witnesses: vec![auditor], ..Facts::default() };
+            self.inquiries.testimony(&inquiry()).into_report().filter(|it| it.rank == map.rank())?;
+        let mut facts = Facts { map: Map::clone(map), reports: vec![auditor], ..Facts::default() };
         for (expected, answer) in answers.into_iter().filter(|(_, answer)| answer.leader.is_some()) {
             if answer.own.as_ref().is_some_and(|it| it.shard != FIRST_SHARD) {
                 answer.visitors.iter().for_each(|visitor| self.inquiries.note_visit(visitor.clone()));
             }
-            match answer.into_witness() {
-                Some(new) if facts.witnesses.iter().any(|it| it.is_same(&new)) => {}
-                Some(new) => facts.witnesses.push(new),
+            match answer.into_report() {
+                Some(new) if facts.reports.iter().any(|it| it.is_same(&new)) => {}
+                Some(new) => facts.reports.push(new),
                 None => facts.emptied.extend([expected]),
             }
         }
@@ -177,7 +177,7 @@ impl Auditor {
             Action::Align(it) => {
                 let shard = &facts.map.shards[&it.own.shard];
                 let repair = shard.repair.as_ref().expect("only such a shard is aligned");
-                self.align(it, &facts.witnesses[0].leader, repair.number, &shard.slots)?;
+                self.align(it, &facts.reports[0].leader, repair.number, &shard.slots)?;
                 let take = Correction::Take { number: repair.number, slots: repair.empty.clone() };
                 let own = self.corrector.correct(&it.leader, &it.own, &take)?;
                 let dropped = it.own.slots.without(&own.slots);
@@ -195,7 +195,7 @@ impl Auditor {
 
     /// Gives a shard the shared keys of the leader of shard 0 at `original`, makes it active with
     /// no other slots than `slots`, and removes the keys of the others.
-    fn align(&self, shard: &Witness, original: &str, number: u64, slots: &Slots) -> Result<(), String> {
+    fn align(&self, shard: &LeaderReport, original: &str, number: u64, slots: &Slots) -> Result<(), String> {
         if shard.own.shard != FIRST_SHARD {
             self.corrector.copy_at(original, &shard.leader)?;
         }

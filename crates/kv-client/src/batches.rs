@@ -32,7 +32,7 @@ const MAX_ATTEMPT: Duration = Duration::from_secs(60);
 const REQUEST_BYTES: usize = 512 << 10;
 
 /// A batch in progress.
-struct Batch<'a> {
+struct PendingBatch<'a> {
     /// The programs without a reply.
     rest: &'a [Program],
     replies: Vec<Reply>,
@@ -152,9 +152,9 @@ impl Clerk {
         goes_on
     }
 
-    fn batch_of<'a>(&self, programs: &'a [Program]) -> Batch<'a> {
+    fn batch_of<'a>(&self, programs: &'a [Program]) -> PendingBatch<'a> {
         let attempt_timeout = self.shared.config.attempt_timeout.min(self.shared.config.timeout);
-        Batch {
+        PendingBatch {
             rest: programs,
             replies: Vec::new(),
             window: MAX_PROGRAMS,
@@ -169,7 +169,7 @@ impl Clerk {
     }
 
     /// Makes attempts until a further program has its reply.
-    fn advance(&self, batch: &mut Batch<'_>, mut attempts: Attempts) -> Result<(), Halt> {
+    fn advance(&self, batch: &mut PendingBatch<'_>, mut attempts: Attempts) -> Result<(), Halt> {
         let rest = batch.rest;
         loop {
             let sent = fitting(rest, batch.window);
@@ -244,7 +244,7 @@ fn unknown_script<'a>(sent: &[Program], result: &'a Result<Vec<ProgramAnswer>, R
     }
 }
 
-impl Batch<'_> {
+impl PendingBatch<'_> {
     /// Returns the error for a batch that ends without all replies.
     fn error(&self, halt: Halt) -> ClerkError {
         match halt {

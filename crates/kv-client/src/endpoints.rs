@@ -26,7 +26,7 @@ use kv_protocol::wire::shards::{self, SHARD};
 use kv_protocol::wire::{Tagged, ask_health, programs};
 use serde::de::DeserializeOwned;
 
-use super::nearest::{Choice, Nearest};
+use super::nearest::{Nearest, ReadTarget};
 use super::{ClerkError, Credentials, classify, is_refusal};
 
 /// The default of `max_frame_bytes`: the size of the largest frame that nodes take and send.
@@ -207,7 +207,7 @@ impl Endpoints {
 
     fn survey_if_due(
         &self,
-        choice: &Arc<Choice>,
+        choice: &Arc<ReadTarget>,
         shard: Option<ShardId>,
         batch: &[Request],
         timeout: Duration,

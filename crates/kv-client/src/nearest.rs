@@ -47,7 +47,7 @@ const MIN_TIMEOUT: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub(super) struct Nearest {
     runtime: Handle,
-    choices: Spin<BTreeMap<ShardAndMode, Arc<Choice>>>,
+    choices: Spin<BTreeMap<ShardAndMode, Arc<ReadTarget>>>,
 }
 
 /// The read mode matters: with a lease, the leader saves a round trip and a follower does not.
@@ -55,7 +55,7 @@ type ShardAndMode = (Option<ShardId>, u8);
 
 /// Where the reads of one shard and read mode go.
 #[derive(Debug)]
-pub(super) struct Choice {
+pub(super) struct ReadTarget {
     runtime: Handle,
     state: Spin<State>,
 }
@@ -77,10 +77,10 @@ impl Nearest {
         Nearest { runtime, choices: Spin::default() }
     }
 
-    pub(super) fn choice(&self, shard: Option<ShardId>, mode: ReadMode) -> Arc<Choice> {
+    pub(super) fn choice(&self, shard: Option<ShardId>, mode: ReadMode) -> Arc<ReadTarget> {
         let new = || {
             let state = State { node: None, reads: 0, survey_at: Some(time::now()), surveyor: None };
-            Arc::new(Choice { runtime: self.runtime.clone(), state: Spin::new(state) })
+            Arc::new(ReadTarget { runtime: self.runtime.clone(), state: Spin::new(state) })
         };
         self.choices.lock(|choices| Arc::clone(choices.entry((shard, mode as u8)).or_insert_with(new)))
     }
@@ -96,7 +96,7 @@ impl Drop for Nearest {
     }
 }
 
-impl Choice {
+impl ReadTarget {
     /// Returns the node to ask before the leader, and the timeout of a read there.
     pub(super) fn node(&self) -> Option<(Target, Duration)> {
         let (node, latency) = self.state.lock(|state| state.node.clone())?;

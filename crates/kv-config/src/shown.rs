@@ -11,7 +11,7 @@ use crate::endpoint::Endpoint;
 use crate::redis_values::{BindAddresses, FileMode, SavePoints};
 use crate::share::Share;
 use crate::stored::Stored;
-use crate::values::Choice;
+use crate::values::Worded;
 use crate::{ClusterSecret, LeaseUse, LogFormat, Password, SyncMode, TlsClients, quote};
 
 /// Stands for a password or a secret.
@@ -60,40 +60,40 @@ impl<T: Shown> Shown for Option<T> {
     }
 }
 
-impl<T: Choice> Shown for T {
+impl<T: Worded> Shown for T {
     fn shown(&self, _: &str) -> String {
         T::WORDS.iter().find(|(_, value)| value == self).map_or("", |(word, _)| word).to_owned()
     }
 }
 
-impl Choice for bool {
+impl Worded for bool {
     const WORDS: &'static [(&'static str, bool)] = &[("on", true), ("off", false)];
 }
 
-impl Choice for SyncMode {
+impl Worded for SyncMode {
     const WORDS: &'static [(&'static str, Self)] = &[("full", Self::Full), ("none", Self::None)];
 }
 
-impl Choice for Plaintext {
+impl Worded for Plaintext {
     const WORDS: &'static [(&'static str, Self)] =
         &[("loopback", Self::Loopback), ("anywhere", Self::Anywhere)];
 }
 
-impl Choice for TlsClients {
+impl Worded for TlsClients {
     const WORDS: &'static [(&'static str, Self)] =
         &[("nodes", Self::Nodes), ("all", Self::All), ("none", Self::None)];
 }
 
-impl Choice for ClientAuth {
+impl Worded for ClientAuth {
     const WORDS: &'static [(&'static str, Self)] =
         &[("yes", Self::Required), ("optional", Self::Optional), ("no", Self::None)];
 }
 
-impl Choice for LeaseUse {
+impl Worded for LeaseUse {
     const WORDS: &'static [(&'static str, Self)] =
         &[("quorum", Self::Never), ("on_request", Self::OnRequest), ("lease", Self::Always)];
 }
 
-impl Choice for LogFormat {
+impl Worded for LogFormat {
     const WORDS: &'static [(&'static str, Self)] = &[("text", Self::Text), ("json", Self::Json)];
 }

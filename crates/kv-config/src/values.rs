@@ -83,13 +83,13 @@ pub(crate) fn switch(text: &str) -> Result<bool, String> {
 }
 
 /// A type whose values are words.
-pub(crate) trait Choice: Copy + PartialEq + 'static {
+pub(crate) trait Worded: Copy + PartialEq + 'static {
     /// The words that conf files may use.
     const WORDS: &'static [(&'static str, Self)];
 }
 
 /// One of the words of a type.
-pub(crate) fn choice<T: Choice>(text: &str) -> Result<T, String> {
+pub(crate) fn choice<T: Worded>(text: &str) -> Result<T, String> {
     one_of(T::WORDS)(text)
 }
 

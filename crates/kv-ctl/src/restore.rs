@@ -9,7 +9,7 @@ use kv_protocol::slots::Slots;
 use kv_transfer::restore::{Job, Source, open_backup};
 use kv_transfer::{backup, moment};
 
-use crate::archive::Choice;
+use crate::archive::RestorePoint;
 use crate::{CtlError, Session, may_fill};
 
 /// How far the time of a backup may be ahead of this machine's clock.
@@ -29,7 +29,7 @@ pub(crate) struct Restore {
     #[arg(value_name = "FILE|URL")]
     file: PathBuf,
     #[command(flatten)]
-    choice: Choice,
+    choice: RestorePoint,
     /// Give keys and fields the TTLs that they had left at the moment, also those that have
     /// expired since. A backup file needs the time at which it was made
     #[arg(long, value_name = "TIME", value_parser = moment::parse, require_equals = true)]

@@ -21,7 +21,7 @@ use kv_node::storage::volume::Volume;
 use kv_process::durable::{self, replace};
 use raft_core::core::NodeId;
 
-use crate::instance::{Choice, Conflict, Instance, Known};
+use crate::instance::{Conflict, Instance, InstancePlace, Known};
 use crate::plan::{CONF_NAME, HEADER};
 
 const PREFIX: &str = "kvserver-";
@@ -57,11 +57,11 @@ impl Home {
         let _ = lock.lock();
         let (paths, known): (Vec<PathBuf>, Vec<Known>) =
             survey(top, &instance).map_err(failed)?.into_iter().unzip();
-        let Choice { own, has_private_rdb } = match instance.choose(&known, top.join(&instance.rdb).exists())
-        {
-            Ok(choice) => choice,
-            Err(conflict) => return Err(refuse(&conflict, &instance, &paths, &known)),
-        };
+        let InstancePlace { own, has_private_rdb } =
+            match instance.choose(&known, top.join(&instance.rdb).exists()) {
+                Ok(choice) => choice,
+                Err(conflict) => return Err(refuse(&conflict, &instance, &paths, &known)),
+            };
         instance.has_private_rdb = has_private_rdb;
         let path = own.map_or_else(|| unused(top, &instance.rdb), |own| paths[own].clone());
         let others = || known.iter().zip(&paths).filter(|(_, other)| **other != path);

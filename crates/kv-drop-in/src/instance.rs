@@ -37,7 +37,7 @@ pub(crate) struct Known {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Choice {
+pub(crate) struct InstancePlace {
     /// The index of the known instance. `None` for a new one.
     pub(crate) own: Option<usize>,
     pub(crate) has_private_rdb: bool,
@@ -57,7 +57,7 @@ impl Instance {
     ///
     /// # Errors
     /// Two instances would keep their keys in one file.
-    pub(crate) fn choose(&self, known: &[Known], has_file: bool) -> Result<Choice, Conflict> {
+    pub(crate) fn choose(&self, known: &[Known], has_file: bool) -> Result<InstancePlace, Conflict> {
         let find = |is_it: &dyn Fn(&Instance) -> bool| known.iter().position(|it| is_it(&it.instance));
         let has_same_files = |it: &Instance| it.rdb == self.rdb && it.append_only == self.append_only;
         let has_a_same_file = |it: &Instance| match (&it.append_only, &self.append_only) {
@@ -90,7 +90,7 @@ impl Instance {
             }
             is_rdb_taken |= has_rdb;
         }
-        Ok(Choice { own, has_private_rdb: is_rdb_taken && !needs_rdb })
+        Ok(InstancePlace { own, has_private_rdb: is_rdb_taken && !needs_rdb })
     }
 
     /// Whether Redis would keep its keys across a restart.
@@ -146,8 +146,8 @@ mod tests {
 
     #[test]
     fn a_start_gets_the_keys_of_no_other_instance() {
-        let shared = |own| Ok(Choice { own, has_private_rdb: false });
-        let private = |own| Ok(Choice { own, has_private_rdb: true });
+        let shared = |own| Ok(InstancePlace { own, has_private_rdb: false });
+        let private = |own| Ok(InstancePlace { own, has_private_rdb: true });
         let cases: [(&[&str], &str, bool, _); 20] = [
             (&[], "1 a save", false, shared(None)),
             (&["1 a save"], "2 b save", true, shared(None)),

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
 use kv_client::{BlockingClerk, Clerk, ClerkError, DumpError};
-use kv_listeners::resp::decode::{self, Arguments, Batch, Decoder};
+use kv_listeners::resp::decode::{self, Arguments, Decoder, RequestBatch};
 use kv_protocol::command::position::hash;
 use kv_protocol::slots::{Slots, slot};
 use kv_protocol::wire::Extent;
@@ -193,7 +193,7 @@ pub(crate) enum Record {
 pub(crate) struct Records {
     decoder: Decoder,
     buffer: BytesMut,
-    batch: Batch,
+    batch: RequestBatch,
     database: u8,
     /// The collection whose parts are being read, and its key.
     collection: Option<(Bytes, Collection)>,
@@ -204,7 +204,7 @@ impl Records {
         Records {
             decoder: Decoder::new(LIMITS),
             buffer: BytesMut::new(),
-            batch: Batch::default(),
+            batch: RequestBatch::default(),
             database: 0,
             collection: None,
         }

@@ -51,7 +51,7 @@ pub(crate) struct Address {
 
 /// The moment that `kvctl restore` takes from an archive.
 #[derive(Args, Clone)]
-pub(crate) struct Choice {
+pub(crate) struct RestorePoint {
     /// Restore an archive as of this time: 2026-12-29T14:30:00Z, "2026-12-29 15:30 +01:00", Unix
     /// time, "10 minutes ago" or latest. A date needs a time zone
     #[arg(long, value_name = "TIME", value_parser = moment::parse, allow_hyphen_values = true)]
@@ -69,7 +69,7 @@ pub(crate) struct Choice {
     cluster_id: Option<u64>,
 }
 
-impl Choice {
+impl RestorePoint {
     pub(crate) fn has_moment(&self) -> bool {
         self.at.is_some() || !self.at_revision.is_empty()
     }

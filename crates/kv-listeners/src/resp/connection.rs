@@ -42,7 +42,7 @@ use kv_process::runtime::placement::{Placement, Seat};
 use super::access::{self, Login};
 use super::backlog::Backlog;
 use super::client::Client;
-use super::decode::{Batch, Decoder};
+use super::decode::{Decoder, RequestBatch};
 use super::encode::Output;
 use super::local::{Replies, Session};
 use super::ports::PortKind;
@@ -185,7 +185,7 @@ impl ClientConnection<'_> {
             self.send()?;
             return self.close();
         }
-        let mut batch = Batch::default();
+        let mut batch = RequestBatch::default();
         loop {
             // A batch that is not empty was already decoded in place, from a short read.
             let outcome =
@@ -292,7 +292,7 @@ impl ClientConnection<'_> {
     }
 
     /// Clears a batch, and frees the input buffer if the batch was large.
-    fn forget(&mut self, batch: &mut Batch) {
+    fn forget(&mut self, batch: &mut RequestBatch) {
         let large = batch.input_bytes() > KEPT_INPUT || self.buffer.capacity() > MAX_READ;
         // The first bytes of the next request would keep the whole large buffer allocated.
         let keeps_less = large && self.buffer.len() <= batch.input_bytes() / 2;

@@ -38,7 +38,7 @@ use kv_protocol::command::span::Span;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
 
 pub(super) use batch::Kept;
-pub use batch::{Arguments, Batch};
+pub use batch::{Arguments, RequestBatch};
 
 /// The limits on the requests of one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -183,7 +183,7 @@ impl Decoder {
     /// `buffer` must hold what it held after the last call, with new bytes only at its end. `batch`
     /// is cleared first. After an error, `batch` has the requests before the invalid bytes, and the
     /// caller must answer them before it closes the connection.
-    pub fn decode(&mut self, buffer: &mut BytesMut, batch: &mut Batch) -> Result<(), ProtocolError> {
+    pub fn decode(&mut self, buffer: &mut BytesMut, batch: &mut RequestBatch) -> Result<(), ProtocolError> {
         batch.clear();
         if buffer.is_empty() {
             return Ok(());
@@ -241,7 +241,7 @@ impl Decoder {
     /// Fills a cleared batch from its `short_read` without a copy, if that has only complete
     /// [short requests](short_request). Otherwise it changes nothing, and returns false.
     #[inline]
-    pub(super) fn decode_in_place(&self, batch: &mut Batch) -> bool {
+    pub(super) fn decode_in_place(&self, batch: &mut RequestBatch) -> bool {
         debug_assert!(matches!(self.state, State::Start) && batch.input_bytes == 0);
         let input = SharedInput::get_mut(&mut batch.input).expect("an empty batch shares nothing");
         let read = &batch.short_read[..];

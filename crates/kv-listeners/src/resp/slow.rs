@@ -180,11 +180,11 @@ mod tests {
     use bytes::BytesMut;
 
     use super::*;
-    use crate::resp::decode::{Batch, Decoder, Limits};
+    use crate::resp::decode::{Decoder, Limits, RequestBatch};
 
     /// Keeps a request in `kept`, and returns the bulk strings that a client gets for it.
     fn shown(kept: &mut Words, request: &str, secret: usize) -> Vec<String> {
-        let mut batch = Batch::default();
+        let mut batch = RequestBatch::default();
         let mut input = BytesMut::from(format!("{request}\r\n").as_str());
         Decoder::new(Limits::default()).decode(&mut input, &mut batch).unwrap();
         kept.set(batch.request(0), secret);

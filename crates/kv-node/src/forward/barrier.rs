@@ -14,7 +14,7 @@ use kv_protocol::source::Phase;
 use kv_store::keyspace::{Pin, View};
 use raft_core::core::{NodeId, Role};
 
-use super::batch::{Batch, Resend};
+use super::batch::{ForwardedBatch, Resend};
 use super::forwarder::Forwarder;
 use crate::group::{Forwarding, Group, Operations, RequestOptions};
 use crate::peers::connections::Peers;
@@ -160,7 +160,7 @@ impl ReadBarrier {
         let unreachable = || Error::NotExecuted { reason: Refusal::LeaderUnreachable, leader: Some(leader) };
         let began = time::now();
         let options = RequestOptions::new(deadline, 1, ReadMode::Configured, Forwarding::Off);
-        let batch = Batch {
+        let batch = ForwardedBatch {
             operations: Operations::from(&[Request::Read(Read::Count)]),
             group: &self.group,
             peers: &self.peers,

@@ -1,4 +1,4 @@
-//! `Batch` makes a [`LeaderRequest`] of programs, or of the requests of the Rust client.
+//! `ForwardedBatch` makes a [`LeaderRequest`] of programs, or of the requests of the Rust client.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -247,7 +247,7 @@ pub(crate) enum Resend {
 /// Operations that fit into one call, of which the leader answers the first ones. The list of
 /// answers is empty if the leader has died before any operation had an effect, another node leads,
 /// and all operations may be sent again.
-pub(crate) struct Batch<'a, T> {
+pub(crate) struct ForwardedBatch<'a, T> {
     pub(crate) operations: Operations<'a, T>,
     pub(crate) group: &'a Group,
     pub(crate) peers: &'a Peers,
@@ -256,7 +256,7 @@ pub(crate) struct Batch<'a, T> {
     pub(crate) resend: Cell<Resend>,
 }
 
-impl<T: Routed> Batch<'_, T> {
+impl<T: Routed> ForwardedBatch<'_, T> {
     /// Decides about the operations that have had no effect at a lost leader. Returns for each
     /// whether it has a script that must not be sent again.
     #[cold]
@@ -274,7 +274,7 @@ impl<T: Routed> Batch<'_, T> {
     }
 }
 
-impl<T: Routed> LeaderRequest for Batch<'_, T> {
+impl<T: Routed> LeaderRequest for ForwardedBatch<'_, T> {
     type Output = Vec<Answer<T>>;
 
     fn retry(&self) -> Retry {

@@ -15,7 +15,7 @@ use kv_protocol::wire::shards::{describe, fetch_events};
 use kv_store::keyspace::apply_events::ApplyEvent;
 use kv_store::keyspace::relay;
 
-use super::batch::{Batch, Resend, Routed};
+use super::batch::{ForwardedBatch, Resend, Routed};
 use super::clients::Clients;
 use super::forwarder::{Destination, Forwarder};
 use super::leaders::LeaderCache;
@@ -161,7 +161,7 @@ impl Dispatcher {
             let understood = if to == Destination::Own { self.understood(part)? } else { part };
             refusal().map_or(Ok(understood.len()), |reason| Err(Error::refused(reason)))
         };
-        let batch = Batch {
+        let batch = ForwardedBatch {
             operations: operations.prefix(part.len()),
             group: &self.group,
             peers: &self.peers,

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use fiber_rpc::{CallError, Channel};
-use kv_protocol::slots::{self, Breach, Map, Ownership, Rank, ShardId, Witness};
+use kv_protocol::slots::{self, Breach, LeaderReport, Map, Ownership, Rank, ShardId};
 use kv_protocol::wire::proto::{KvOwnersClient, ShardsRequest};
 use kv_protocol::wire::shards::read;
 use serde::{Deserialize, Serialize};
@@ -28,7 +28,7 @@ pub struct Visitor {
     pub(crate) address: String,
 }
 
-/// What one node knows about the owners of slots. [`Witness`] explains the fields that it shares.
+/// What one node knows about the owners of slots. [`LeaderReport`] explains the shared fields.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Testimony {
@@ -50,9 +50,9 @@ pub struct Testimony {
 
 impl Testimony {
     /// `None` unless it is that of a shard's leader.
-    pub fn into_witness(self) -> Option<Witness> {
+    pub fn into_report(self) -> Option<LeaderReport> {
         let Testimony { own, rank, name, leader, nodes, .. } = self;
-        Some(Witness { own: own?, rank, name, leader: leader?, nodes })
+        Some(LeaderReport { own: own?, rank, name, leader: leader?, nodes })
     }
 }
 

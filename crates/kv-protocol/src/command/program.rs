@@ -422,7 +422,7 @@ pub enum Rules {
 
 /// Programs as one entry of the log, with what the leader decides about them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Batch {
+pub struct ProgramBatch {
     pub rules: Rules,
     /// No value becomes longer than this.
     pub value_bytes: usize,
@@ -449,7 +449,7 @@ pub enum Body {
         value_bytes: usize,
         command: Command,
     },
-    Programs(Batch),
+    Programs(ProgramBatch),
     /// See [`set_back`].
     SetBack,
 }
@@ -466,7 +466,7 @@ impl Entry {
         let time = Some(reader.varint()?);
         let body = match reader.byte()? {
             0 => Body::Command(Command::take(&mut reader)?),
-            tag @ (1 | 3) => Body::Programs(Batch {
+            tag @ (1 | 3) => Body::Programs(ProgramBatch {
                 rules: if tag == 1 { Rules::Original } else { Rules::Corrected },
                 value_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),
                 reply_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),

@@ -21,7 +21,7 @@ const NUMBER_GAP: u64 = 1000;
 
 /// What the leader of a shard has answered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Witness {
+pub struct LeaderReport {
     pub own: Ownership,
     /// The rank of the shard's copy of the slot map.
     pub rank: Rank,
@@ -32,9 +32,9 @@ pub struct Witness {
     pub nodes: Vec<String>,
 }
 
-impl Witness {
+impl LeaderReport {
     /// Whether both speak for one cluster. Copies of its directories have its incarnation, too.
-    pub fn is_same(&self, other: &Witness) -> bool {
+    pub fn is_same(&self, other: &LeaderReport) -> bool {
         (self.own.shard, self.own.incarnation) == (other.own.shard, other.own.incarnation)
             && self.nodes.iter().any(|node| other.nodes.contains(node))
     }
@@ -45,7 +45,7 @@ impl Witness {
 pub struct Facts {
     pub map: Map,
     /// One for each cluster that has answered. The first is the auditor itself.
-    pub witnesses: Vec<Witness>,
+    pub reports: Vec<LeaderReport>,
     /// The shards at whose addresses the leader of a cluster without shards has answered.
     pub emptied: BTreeSet<ShardId>,
 }
@@ -60,38 +60,38 @@ pub struct Verdict<'a> {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action<'a> {
     /// The log of the auditor has gone back, so it is treated as recovered.
-    Suspend(&'a Witness),
-    Fence(&'a Witness),
+    Suspend(&'a LeaderReport),
+    Fence(&'a LeaderReport),
     /// Records the addresses of a shard.
-    Relocate(&'a Witness),
+    Relocate(&'a LeaderReport),
     /// Has the target of the open move decide it.
-    Decide(&'a Witness, Move),
+    Decide(&'a LeaderReport, Move),
     /// Replaces the map, unless it has changed.
     Revise(Box<Map>),
     /// Carries out the [`Repair`](super::map::Repair) of a shard.
-    Align(&'a Witness),
+    Align(&'a LeaderReport),
 }
 
 /// For each shard, the incarnation that counts, or else the only one that waits for that.
-type Chosen<'a> = BTreeMap<ShardId, &'a Witness>;
+type Chosen<'a> = BTreeMap<ShardId, &'a LeaderReport>;
 
 impl Facts {
     /// The shard from which a recovered shard 0 copies the shared keys before it judges. An equal
     /// copy counts, because an earlier attempt may have got only a part.
-    pub fn donor(&self) -> Option<&Witness> {
-        let auditor = &self.witnesses[0];
-        let age = |it: &Witness| (it.rank, it.own.copied);
+    pub fn donor(&self) -> Option<&LeaderReport> {
+        let auditor = &self.reports[0];
+        let age = |it: &LeaderReport| (it.rank, it.own.copied);
         let newest = self.copies().max_by_key(|it| age(it))?;
         (!self.map.recognises(&auditor.own) && age(newest) >= age(auditor)).then_some(newest)
     }
 
-    fn copies(&self) -> impl Iterator<Item = &Witness> {
-        self.witnesses.iter().filter(|it| it.own.shard != FIRST_SHARD && it.own.standing != Standing::Fenced)
+    fn copies(&self) -> impl Iterator<Item = &LeaderReport> {
+        self.reports.iter().filter(|it| it.own.shard != FIRST_SHARD && it.own.standing != Standing::Fenced)
     }
 
     pub fn judge(&self) -> Verdict<'_> {
         let map = &self.map;
-        let auditor = &self.witnesses[0];
+        let auditor = &self.reports[0];
         let is_admitted = map.recognises(&auditor.own);
         let mut verdict = Verdict::default();
         if self.is_map_behind(is_admitted) {
@@ -100,7 +100,7 @@ impl Facts {
             return verdict;
         }
         let chosen = self.choose(&mut verdict);
-        let rivals = self.witnesses.iter().filter(|it| {
+        let rivals = self.reports.iter().filter(|it| {
             map.disowns(&it.own) || chosen.get(&it.own.shard).is_some_and(|chosen| chosen != it)
         });
         for rival in rivals {
@@ -142,13 +142,13 @@ impl Facts {
     fn choose(&self, verdict: &mut Verdict<'_>) -> Chosen<'_> {
         let mut chosen = Chosen::new();
         for id in self.staying() {
-            let all = self.witnesses.iter().filter(|it| it.own.shard == id);
+            let all = self.reports.iter().filter(|it| it.own.shard == id);
             let waiting: Vec<_> = all.clone().filter(|it| it.own.is_suspended()).collect();
             let recognised = all
                 .filter(|it| self.map.recognises(&it.own))
                 .max_by_key(|it| (it.own.gained, self.map.shards[&id].nodes.contains(&it.leader)));
             match (recognised, &waiting[..]) {
-                (Some(witness), _) | (None, &[witness]) => drop(chosen.insert(id, witness)),
+                (Some(report), _) | (None, &[report]) => drop(chosen.insert(id, report)),
                 (None, []) if self.emptied.contains(&id) => verdict.note(Empty, id),
                 (None, []) => {}
                 (None, _) => verdict.note(Twins, id),
@@ -171,7 +171,7 @@ impl Facts {
         verdict: &mut Verdict<'_>,
     ) -> BTreeSet<ShardId> {
         let mut unsound = BTreeSet::new();
-        for (id, Witness { own, .. }) in chosen {
+        for (id, LeaderReport { own, .. }) in chosen {
             let breach = match &self.map.shards[id] {
                 shard if shard.repair.is_some() && self.map.recognises(own) => None,
                 shard if own.is_suspended() => Some((Recovered, shard.slots.clone())),
@@ -217,7 +217,7 @@ impl Facts {
         unsound: BTreeSet<ShardId>,
         verdict: &mut Verdict<'a>,
     ) {
-        let auditor = &self.witnesses[0];
+        let auditor = &self.reports[0];
         // Any shard may have a newer map than a recovered shard 0.
         let is_needed = |id| !self.map.recognises(&auditor.own) || open.is_some_and(|open| open.to == id);
         let missing: Vec<_> =
@@ -253,19 +253,19 @@ impl Facts {
             }
             map.note_loss(*id, slots);
         }
-        for (id, witness) in chosen.iter().filter(|(_, it)| !self.map.recognises(&it.own)) {
+        for (id, report) in chosen.iter().filter(|(_, it)| !self.map.recognises(&it.own)) {
             let shard = map.shards.get_mut(id).expect("it stays");
-            shard.incarnation = witness.own.incarnation;
-            shard.name.clone_from(&witness.name);
-            shard.nodes.clone_from(&witness.nodes);
-            if witness.own.standing == Standing::Replacement {
+            shard.incarnation = report.own.incarnation;
+            shard.name.clone_from(&report.name);
+            shard.nodes.clone_from(&report.nodes);
+            if report.own.standing == Standing::Replacement {
                 let slots = shard.slots.clone();
                 shard.open_empty(&slots);
                 map.note_loss(*id, slots);
             }
         }
         map.finished =
-            self.witnesses.iter().map(|it| it.own.number()).fold(map.finished, u64::max) + NUMBER_GAP;
+            self.reports.iter().map(|it| it.own.number()).fold(map.finished, u64::max) + NUMBER_GAP;
         for (_, shard) in map.shards.iter_mut().filter(|(id, it)| it.repair.is_some() || unsound.contains(id))
         {
             shard.repair.get_or_insert_default().number = map.finished;

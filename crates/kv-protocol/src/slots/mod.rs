@@ -37,7 +37,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use crate::command::error::{Redirect, ShardId};
-pub use audit::{Action, Facts, Witness};
+pub use audit::{Action, Facts, LeaderReport};
 pub use breach::{Breach, BreachKind, silence};
 pub use epoch::SlotEpoch;
 pub use limits::Sizes;

@@ -67,14 +67,14 @@ const MAX_EPOCHS: usize = 1024;
 /// Most large values that watches send at a time: each is a copy. Further ones wait.
 const MAX_LARGE_PARTS: usize = 8;
 
-/// One change. Its key stands in [`Batch::packed`] from `start` on, and its value behind the key.
+/// One change. Its key stands in [`ChangeChunk::packed`] from `start` on, and its value behind the key.
 #[derive(Debug)]
 struct Record {
     revision: u64,
     deadline: u64,
     start: u32,
     key_bytes: u32,
-    /// The length of the value. For [`Kind::SetLarge`], the value's index in [`Batch::large`].
+    /// The length of the value. For [`Kind::SetLarge`], the value's index in [`ChangeChunk::large`].
     value_bytes: u32,
     kind: Kind,
     database: u8,
@@ -83,7 +83,7 @@ struct Record {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Set,
-    /// The value is long or was patched, and stands in [`Batch::large`].
+    /// The value is long or was patched, and stands in [`ChangeChunk::large`].
     SetLarge,
     /// A collection, or a key of another database than 0. Its versions are not kept.
     Changed,
@@ -93,7 +93,7 @@ enum Kind {
 
 /// Changes in the order of their revisions.
 #[derive(Debug, Default)]
-struct Batch {
+struct ChangeChunk {
     records: Vec<Record>,
     packed: Vec<u8>,
     large: Vec<Patched>,
@@ -102,7 +102,7 @@ struct Batch {
     time: u64,
 }
 
-impl Batch {
+impl ChangeChunk {
     /// Memory that it takes.
     fn bytes(&self) -> usize {
         let records = self.records.capacity() * size_of::<Record>();
@@ -146,7 +146,7 @@ impl Batch {
     }
 
     /// Adds the changes of a later batch, which is empty then.
-    fn append(&mut self, later: &mut Batch) {
+    fn append(&mut self, later: &mut ChangeChunk) {
         let start = self.packed.len() as u32;
         let large = self.large.len() as u32;
         let first = self.records.len();
@@ -232,7 +232,7 @@ impl Batch {
 /// Changes of entries that are not published yet.
 #[derive(Debug, Default)]
 pub(crate) struct Fresh {
-    batch: Batch,
+    batch: ChangeChunk,
     /// The [runs](Patched::run) whose memory the batch counts.
     runs: BTreeSet<usize>,
     /// Changes until this revision were too many to keep.
@@ -311,7 +311,7 @@ impl Fresh {
     #[inline]
     pub(crate) fn bound(&mut self, revision: u64, limit: usize) {
         if self.batch.filled_bytes() > limit.saturating_mul(2).min(MAX_FRESH_BYTES) {
-            self.batch = Batch::default();
+            self.batch = ChangeChunk::default();
             self.runs.clear();
             self.lost = revision;
         }
@@ -374,7 +374,7 @@ impl Drop for Watching<'_> {
 /// not among them.
 #[derive(Debug)]
 struct Kept {
-    batches: VecDeque<Arc<Batch>>,
+    batches: VecDeque<Arc<ChangeChunk>>,
     bytes: usize,
     /// The sum of all increases of `bytes`. It wraps.
     added_bytes: usize,
@@ -383,7 +383,7 @@ struct Kept {
     /// In the order of the log, and never none. What has led to the first one is not known.
     epochs: VecDeque<Arc<SlotEpoch>>,
     /// Memory of a batch that is gone.
-    spare: Batch,
+    spare: ChangeChunk,
     /// Whether the last publication was short. A longer one would be copied to make room in it.
     was_short: bool,
 }
@@ -400,14 +400,14 @@ impl Kept {
             oldest: next,
             next,
             epochs,
-            spare: Batch::default(),
+            spare: ChangeChunk::default(),
             was_short: false,
         }
     }
 
     /// Adds the changes of a publication: to the last batch, if that has at most `joined` bytes
     /// then and no reader looks at it. `batch` is empty afterwards.
-    fn add(&mut self, batch: &mut Batch, joined: usize, time: u64) {
+    fn add(&mut self, batch: &mut ChangeChunk, joined: usize, time: u64) {
         let bytes = batch.filled_bytes();
         let is_short = bytes <= joined / 8;
         let may_join = is_short && self.was_short;
@@ -425,12 +425,12 @@ impl Kept {
         } else {
             // The memory is for a batch that others will join.
             let mut new =
-                if has_room || !may_join { Batch::default() } else { std::mem::take(&mut self.spare) };
+                if has_room || !may_join { ChangeChunk::default() } else { std::mem::take(&mut self.spare) };
             new.append(batch);
             new
         };
         self.bytes += new.bytes();
-        self.batches.push_back(Arc::new(Batch { time, ..new }));
+        self.batches.push_back(Arc::new(ChangeChunk { time, ..new }));
     }
 }
 
@@ -609,7 +609,7 @@ impl Changes {
     }
 
     /// Returns the first batch with changes from `revision` on, and [`Changes::end`].
-    fn batch_from(&self, revision: u64) -> Result<(Option<Arc<Batch>>, u64), Compacted> {
+    fn batch_from(&self, revision: u64) -> Result<(Option<Arc<ChangeChunk>>, u64), Compacted> {
         self.kept.lock(|kept| {
             if revision < kept.oldest {
                 return Err(Compacted { oldest: kept.oldest });

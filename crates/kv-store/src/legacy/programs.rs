@@ -1,6 +1,6 @@
 //! The programs of an old entry, and the limits that end them.
 
-use kv_protocol::command::program::{Batch, Call, Program, Reply, Rules};
+use kv_protocol::command::program::{Call, Program, ProgramBatch, Reply, Rules};
 use kv_protocol::command::stop::Stop;
 
 use super::commands;
@@ -11,7 +11,7 @@ use crate::redis::{Needs, borrow};
 /// Executes programs until their replies and their work reach `reply_bytes`, and at least one.
 pub(crate) fn execute(
     write_batch: &mut WriteBatch<'_>,
-    Batch { rules, reply_bytes, programs, .. }: &Batch,
+    ProgramBatch { rules, reply_bytes, programs, .. }: &ProgramBatch,
 ) -> Vec<Reply> {
     let mut replies = Vec::with_capacity(programs.len());
     let mut bytes = 0;

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use kv_protocol::command::program::{Batch, Program, Rules, encode_replies};
+use kv_protocol::command::program::{Program, ProgramBatch, Rules, encode_replies};
 use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND, MAX_VALUE_BYTES};
 use kv_protocol::command::{Command, CommandError, Condition, Limits, Outcome, Write};
 use kv_values::value::Value;
@@ -50,7 +50,7 @@ impl KvMachine {
     }
 
     /// Executes programs and stores their changes.
-    pub(super) fn run(&mut self, index: u64, batch: &Batch) -> Outcome {
+    pub(super) fn run(&mut self, index: u64, batch: &ProgramBatch) -> Outcome {
         let contents = Arc::clone(&self.contents);
         let counts = self.counts();
         let mut pending = Pending::default();
@@ -120,7 +120,7 @@ impl KvMachine {
                 let programs = vec![Program::Choice(choice)];
                 self.run(
                     index,
-                    &Batch { rules: Rules::Original, value_bytes, reply_bytes: usize::MAX, programs },
+                    &ProgramBatch { rules: Rules::Original, value_bytes, reply_bytes: usize::MAX, programs },
                 )
             }
         }

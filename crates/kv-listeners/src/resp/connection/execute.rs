@@ -19,7 +19,7 @@ use super::plan::Planned;
 use super::planner::Next;
 use super::subscribe::shares_barrier;
 use super::{ClientConnection, Disconnected};
-use crate::resp::decode::{Arguments, Batch};
+use crate::resp::decode::{Arguments, RequestBatch};
 use crate::resp::local;
 use crate::resp::reply::{Answer, ErrorLine};
 
@@ -36,7 +36,11 @@ const KEPT_REQUESTS: usize = 32;
 impl ClientConnection<'_> {
     /// As [`ClientConnection::execute`], in a span if the requests are among those that are traced.
     #[inline(never)]
-    pub(super) fn execute_traced(&mut self, batch: &Batch, traces: &Traces) -> Result<(), Disconnected> {
+    pub(super) fn execute_traced(
+        &mut self,
+        batch: &RequestBatch,
+        traces: &Traces,
+    ) -> Result<(), Disconnected> {
         let Some(mut span) = traces.begin() else { return self.execute(batch) };
         let name = |words: Arguments<'_>| redis::name_of(words.tail(0).next());
         names::describe(&mut span, batch.iter().map(name), self.session.database);
@@ -53,7 +57,7 @@ impl ClientConnection<'_> {
 
     /// Executes the requests of one read and sends their replies.
     #[cfg_attr(not(debug_assertions), inline(always))]
-    pub(super) fn execute(&mut self, batch: &Batch) -> Result<(), Disconnected> {
+    pub(super) fn execute(&mut self, batch: &RequestBatch) -> Result<(), Disconnected> {
         self.resend.begin_batch(batch.input_bytes() + self.buffer.len());
         self.wait_for_turn()?;
         self.follow_users()?;
@@ -85,7 +89,7 @@ impl ClientConnection<'_> {
     #[inline(never)]
     fn plan_each(
         &mut self,
-        batch: &Batch,
+        batch: &RequestBatch,
         mut request: usize,
         planned: &mut Planned,
     ) -> Result<(), Disconnected> {
@@ -261,7 +265,7 @@ impl ClientConnection<'_> {
     #[inline(always)]
     fn execute_planned(
         &mut self,
-        batch: &Batch,
+        batch: &RequestBatch,
         planned: &mut Planned,
         mode: ReadMode,
     ) -> Result<(), Disconnected> {
@@ -280,7 +284,7 @@ impl ClientConnection<'_> {
     #[inline(never)]
     fn execute_first(
         &mut self,
-        batch: &Batch,
+        batch: &RequestBatch,
         planned: &mut Planned,
         first: usize,
         mode: ReadMode,

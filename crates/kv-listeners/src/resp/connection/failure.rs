@@ -13,7 +13,7 @@ use kv_protocol::slots::Slots;
 use kv_store::redis::{self, Local, Run, Spec};
 
 use super::{BATCH_BYTES, ClientConnection, MIN_READ};
-use crate::resp::decode::{Arguments, Batch};
+use crate::resp::decode::{Arguments, RequestBatch};
 use crate::resp::pipeline::{PAUSE, Pipeline};
 use crate::resp::reply::ErrorLine;
 use crate::resp::{backlog, local};
@@ -156,7 +156,7 @@ impl ClientConnection<'_> {
     /// Looks for the end of the pipeline if something depends on it. It comes before the last
     /// replies are sent, so that the client's reaction to them is not taken for a part of it.
     #[inline(always)]
-    pub(super) fn end_batch(&mut self, batch: &Batch) {
+    pub(super) fn end_batch(&mut self, batch: &RequestBatch) {
         if !self.has_input() {
             self.resend.note_drained();
         }

@@ -8,7 +8,7 @@ use kv_values::budget::{Account, Charge, Part};
 
 use super::{ClientConnection, MAX_READ};
 use crate::listener;
-use crate::resp::decode::Batch;
+use crate::resp::decode::RequestBatch;
 
 /// How long an evicted client may take to accept its error.
 const ERROR_TIMEOUT: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ impl Memory {
 
 impl ClientConnection<'_> {
     /// Charges the requests that have arrived, whole or in part.
-    pub(super) fn charge_requests(&mut self, batch: &Batch) {
+    pub(super) fn charge_requests(&mut self, batch: &RequestBatch) {
         // A few bytes may keep the whole buffer of a large request.
         let is_large = batch.is_empty() && self.buffer.capacity() > 2 * MAX_READ;
         let buffer = if is_large { self.buffer.capacity() } else { self.buffer.len() };

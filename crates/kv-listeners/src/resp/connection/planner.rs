@@ -22,7 +22,7 @@ use kv_values::budget::SMALL_BYTES;
 use super::ClientConnection;
 use super::failure::changes_standing;
 use super::plan::{Planned, Series, Step};
-use crate::resp::decode::{Arguments, Batch};
+use crate::resp::decode::{Arguments, RequestBatch};
 use crate::resp::local::{self, Context, Replies, Taken};
 use crate::resp::reply::{ErrorLine, Part, Transaction};
 
@@ -66,7 +66,7 @@ pub(super) enum Next {
 
 impl ClientConnection<'_> {
     /// Turns one request into a step, which is either a local reply or a program for the node.
-    pub(super) fn plan(&mut self, batch: &Batch, request: usize, planned: &mut Planned) -> Next {
+    pub(super) fn plan(&mut self, batch: &RequestBatch, request: usize, planned: &mut Planned) -> Next {
         self.last_row = None;
         let words = batch.request(request);
         let found = match batch.refusal(request) {
@@ -103,7 +103,7 @@ impl ClientConnection<'_> {
     /// has not changed the session, so only their words and the node need a check. Returns the
     /// index of the next request.
     #[inline(never)]
-    pub(super) fn plan_series(&mut self, batch: &Batch, first: usize, planned: &mut Planned) -> usize {
+    pub(super) fn plan_series(&mut self, batch: &RequestBatch, first: usize, planned: &mut Planned) -> usize {
         let Some(row @ Row { spec, .. }) = self.last_row else { return first };
         let is_watched = self.session.tracking.is_some()
             || self.server.monitors.are_there()
@@ -149,7 +149,12 @@ impl ClientConnection<'_> {
 
     /// Returns a permitted request in the form in which the node gets it.
     #[inline(always)]
-    fn checked(&self, batch: &Batch, request: usize, Row { spec, flags, has_one_key, .. }: Row) -> Checked {
+    fn checked(
+        &self,
+        batch: &RequestBatch,
+        request: usize,
+        Row { spec, flags, has_one_key, .. }: Row,
+    ) -> Checked {
         let database = self.session.database;
         if !has_one_key {
             self.note_keys(spec, batch, request);
@@ -160,7 +165,7 @@ impl ClientConnection<'_> {
     /// Counts a request whose keys are in several slots.
     #[cold]
     #[inline(never)]
-    fn note_keys(&self, spec: &Spec, batch: &Batch, request: usize) {
+    fn note_keys(&self, spec: &Spec, batch: &RequestBatch, request: usize) {
         let words = batch.request(request);
         let has_one_key = spec.has(MULTI_SHARD) && words.len() == 2;
         if !has_one_key {
@@ -240,7 +245,7 @@ impl ClientConnection<'_> {
     /// As [`ClientConnection::plan`], for a request that is executed now.
     fn plan_found(
         &mut self,
-        batch: &Batch,
+        batch: &RequestBatch,
         request: usize,
         (spec, words): (&'static Spec, Arguments<'_>),
         planned: &mut Planned,

@@ -5,7 +5,7 @@ use fiber_runtime::time;
 
 use super::{BATCH_BYTES, ClientConnection, Disconnected, MAX_READ, MIN_READ};
 use crate::resp::backlog;
-use crate::resp::decode::Batch;
+use crate::resp::decode::RequestBatch;
 
 /// The largest read whose memory is [lent](kv_protocol::command::input_bytes::InputBytes::Lent).
 const SHORT_BYTES: usize = 1024;
@@ -23,7 +23,7 @@ impl ClientConnection<'_> {
     /// has begun must go on, an idle client may take the configured time. `batch` has no
     /// requests, and gets those of a short read.
     #[inline]
-    pub(super) fn read(&mut self, batch: &mut Batch) -> Result<(), Disconnected> {
+    pub(super) fn read(&mut self, batch: &mut RequestBatch) -> Result<(), Disconnected> {
         self.session.pipeline.renew();
         let before = self.buffer.len();
         if let Some(backlog) = &self.backlog {
@@ -60,7 +60,7 @@ impl ClientConnection<'_> {
 
     /// Reads into the memory of the batch, and decodes the input there if it is short and complete.
     #[inline]
-    fn read_short(&mut self, batch: &mut Batch) -> Result<(), Disconnected> {
+    fn read_short(&mut self, batch: &mut RequestBatch) -> Result<(), Disconnected> {
         // A batch without requests may still hold the input of empty lines.
         batch.clear();
         batch.short_read.clear();

@@ -10,7 +10,7 @@ use kv_store::redis::spec::{FAST, LOOKUP};
 
 use super::plan::{Planned, Series, Step};
 use super::{ClientConnection, Disconnected};
-use crate::resp::decode::Batch;
+use crate::resp::decode::RequestBatch;
 use crate::resp::encode::{Output, Version};
 use crate::resp::latency::Answered;
 use crate::resp::reply::{self, Answer, Part, Standing, Transaction};
@@ -21,7 +21,13 @@ const SEND_BYTES: usize = 1024 * 1024;
 impl ClientConnection<'_> {
     /// Keeps the next request in the slow log if its answer has taken long.
     #[inline(never)]
-    pub(super) fn note_slow(&self, batch: &Batch, planned: &Planned, wait: [Instant; 2], took: Sample) {
+    pub(super) fn note_slow(
+        &self,
+        batch: &RequestBatch,
+        planned: &Planned,
+        wait: [Instant; 2],
+        took: Sample,
+    ) {
         let Some(Step::Node(first)) = planned.steps.get(planned.encoded) else { return };
         // Redis does not flag `SET`, `SETEX` and `PSETEX` as fast, because they may free a large
         // value. Here they count as fast.
@@ -39,7 +45,7 @@ impl ClientConnection<'_> {
     /// enough of them wait. The statistics get all answers, even if the client leaves meanwhile.
     pub(super) fn encode(
         &mut self,
-        batch: &Batch,
+        batch: &RequestBatch,
         planned: &mut Planned,
         mut answers: &[Answer],
         took: Sample,
@@ -147,7 +153,7 @@ impl ClientConnection<'_> {
 
     /// Encodes the reply to the next request of a series.
     #[inline]
-    fn encode_answer(&mut self, batch: &Batch, series: &mut Series, answer: &Answer, took: Sample) {
+    fn encode_answer(&mut self, batch: &RequestBatch, series: &mut Series, answer: &Answer, took: Sample) {
         let request = series.requests.next().expect("an answer has its request");
         if let Err(error) = answer {
             std::hint::cold_path();

@@ -19,7 +19,7 @@ use kv_store::redis::{self, CROSS_SLOT, Route, Run, Spec, blocking};
 use kv_values::budget::{Account, Charge, Part};
 
 use super::{BATCH_BYTES, ClientConnection, Disconnected, MAX_READ, MIN_READ};
-use crate::resp::decode::{Arguments, Batch};
+use crate::resp::decode::{Arguments, RequestBatch};
 use crate::resp::encode::NOT_EXECUTED;
 use crate::resp::local::{self, Replies};
 use crate::resp::ports::PortKind;
@@ -224,7 +224,7 @@ impl ClientConnection<'_> {
 
     /// Waits for the invalidations that a cache must get before the replies to a batch.
     #[inline(never)]
-    pub(super) fn await_invalidations(&mut self, batch: &Batch) {
+    pub(super) fn await_invalidations(&mut self, batch: &RequestBatch) {
         let Ok(deadline) = self.session.pipeline.deadline(&self.server.timeouts) else { return };
         if self.session.may_cache(batch) {
             self.server.registrar.await_acknowledged(deadline);
@@ -234,7 +234,7 @@ impl ClientConnection<'_> {
 
     /// Waits for the invalidations that a batch has caused, so that they leave with its replies.
     #[inline(never)]
-    pub(super) fn await_own_invalidations(&self, batch: &Batch) {
+    pub(super) fn await_own_invalidations(&self, batch: &RequestBatch) {
         let has_failed = self.session.pipeline.failure().is_some() || self.outage.is_some();
         if has_failed || !self.session.needs_own_invalidations() || !batch.iter().any(may_write) {
             return;
@@ -269,7 +269,7 @@ impl ClientConnection<'_> {
 
     /// Waits for the end of the [hold](crate::resp::hold), if that applies to a batch.
     #[cold]
-    pub(super) fn wait_for_hold(&mut self, batch: &Batch) -> Result<(), Disconnected> {
+    pub(super) fn wait_for_hold(&mut self, batch: &RequestBatch) -> Result<(), Disconnected> {
         if self.server.ports.kind(self.connection.local.port()) != PortKind::Plain
             || !batch.iter().any(may_write)
         {

@@ -1,4 +1,4 @@
-//! `Batch`: the requests that the decoder has found in one read, and their words.
+//! `RequestBatch`: the requests that the decoder has found in one read, and their words.
 
 use std::ops::Range;
 
@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 /// All of them share the memory they arrived in; nothing is copied until a key or a value is asked
 /// for, and then only if the connection has lent that memory for a short read.
 #[derive(Debug, Default)]
-pub struct Batch {
+pub struct RequestBatch {
     /// Shared with the commands that are being executed.
     pub(super) input: SharedInput,
     /// An empty range stands for a request that was not kept.
@@ -28,7 +28,7 @@ pub struct Batch {
     pub(in crate::resp) short_read: Vec<u8>,
 }
 
-impl Batch {
+impl RequestBatch {
     /// How many requests there are.
     pub fn len(&self) -> usize {
         self.requests.len()
@@ -39,7 +39,7 @@ impl Batch {
         self.requests.is_empty()
     }
 
-    /// The requests, first to last. One that was not kept has no words: `Batch::refusal` says why.
+    /// The requests, first to last. One that was not kept has no words: `RequestBatch::refusal` says why.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = Arguments<'_>> {
         (0..self.len()).map(|index| self.request(index))
     }

@@ -5,9 +5,9 @@ use kv_protocol::command::received::{Input, SharedInput};
 use kv_protocol::table;
 use kv_store::redis::renames::{Meaning, Renames};
 
-use super::{Arguments, Batch};
+use super::{Arguments, RequestBatch};
 
-impl Batch {
+impl RequestBatch {
     /// Copies the batch if one of its requests has the new or the former name of a command.
     #[inline(never)]
     pub(in crate::resp) fn undo_renames(&mut self, renames: &Renames) {

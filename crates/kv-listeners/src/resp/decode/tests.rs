@@ -4,7 +4,7 @@ use moon_testkit::random::Random;
 
 use super::*;
 
-fn words(batch: &Batch) -> Vec<Vec<Vec<u8>>> {
+fn words(batch: &RequestBatch) -> Vec<Vec<Vec<u8>>> {
     batch.iter().map(|request| request.tail(0).map(<[u8]>::to_vec).collect()).collect()
 }
 
@@ -15,7 +15,7 @@ fn feed<'a>(
 ) -> (Vec<Vec<Vec<u8>>>, Option<ProtocolError>, BytesMut) {
     let mut decoder = Decoder::new(limits);
     let mut buffer = BytesMut::new();
-    let mut batch = Batch::default();
+    let mut batch = RequestBatch::default();
     let mut seen = Vec::new();
     for piece in pieces {
         buffer.extend_from_slice(piece);
@@ -189,7 +189,7 @@ fn requests_too_large_to_keep_are_skipped_whatever_the_split() {
     for step in 1..=bytes.len() {
         let mut decoder = Decoder::keeping(kept);
         let mut buffer = BytesMut::new();
-        let mut batch = Batch::default();
+        let mut batch = RequestBatch::default();
         let mut seen = Vec::new();
         let mut most = 0;
         for piece in bytes.chunks(step) {
@@ -219,7 +219,7 @@ fn a_request_with_a_payload_may_be_twice_as_long_as_others() {
     let mut decoder = Decoder::keeping(Limits { bulk_bytes: 10, request_bytes: 100, ..Limits::default() });
     let bytes =
         encode(&[&[b"RESTORE", b"k", b"0", &[7; 140], b"REPLACE"], &[b"RESTORE", b"k", b"0", &[7; 200]]]);
-    let mut batch = Batch::default();
+    let mut batch = RequestBatch::default();
     decoder.decode(&mut BytesMut::from(&bytes[..]), &mut batch).unwrap();
     assert_eq!([batch.refusal(0), batch.refusal(1)], [None, Some(CommandError::CommandTooLarge)]);
 }
@@ -229,7 +229,7 @@ fn the_rest_of_an_argument_is_announced() {
     let input = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$100000\r\nxyz";
     let mut decoder = Decoder::keeping(Limits::default());
     let mut buffer = BytesMut::new();
-    let mut batch = Batch::default();
+    let mut batch = RequestBatch::default();
     for (arrived, announced) in [(5, 0), (10, 3), (29, 100_000 + 2), (input.len(), 100_000 + 2 - 3)] {
         buffer.extend_from_slice(&input[buffer.len()..arrived]);
         decoder.decode(&mut buffer, &mut batch).unwrap();
@@ -242,7 +242,7 @@ fn a_batch_ends_at_its_limit_and_the_rest_waits() {
     let limits = Limits { batch_requests: 3, ..Limits::default() };
     let mut decoder = Decoder::new(limits);
     let mut buffer = BytesMut::from(&b"PING\r\n".repeat(7)[..]);
-    let mut batch = Batch::default();
+    let mut batch = RequestBatch::default();
     let mut sizes = Vec::new();
     for _ in 0..4 {
         decoder.decode(&mut buffer, &mut batch).unwrap();
@@ -278,7 +278,7 @@ fn keys_share_the_memory_they_arrived_in() {
     let mut buffer = BytesMut::from(&b"*2\r\n$3\r\nGET\r\n$5\r\nhello\r\n"[..]);
     let start = buffer.as_ptr() as usize;
     let mut decoder = Decoder::new(Limits::default());
-    let mut batch = Batch::default();
+    let mut batch = RequestBatch::default();
     decoder.decode(&mut buffer, &mut batch).unwrap();
     let key = batch.iter().next().unwrap().bytes(1);
     assert_eq!(&key[..], b"hello");
@@ -286,8 +286,8 @@ fn keys_share_the_memory_they_arrived_in() {
 }
 
 /// Returns the batch of a short read, if that is decoded in place.
-fn in_place(limits: Limits, read: &[u8]) -> Option<Batch> {
-    let mut batch = Batch { short_read: read.to_vec(), ..Batch::default() };
+fn in_place(limits: Limits, read: &[u8]) -> Option<RequestBatch> {
+    let mut batch = RequestBatch { short_read: read.to_vec(), ..RequestBatch::default() };
     if Decoder::new(limits).decode_in_place(&mut batch) {
         return Some(batch);
     }
@@ -342,7 +342,7 @@ fn bytes_that_were_seen_are_not_looked_at_again() {
     // A value of many pieces: work per piece must not grow with what is buffered. Counted, not
     // timed: the decoder's state says that nothing but the end of the bulk is still looked for.
     let mut decoder = Decoder::new(Limits::default());
-    let mut batch = Batch::default();
+    let mut batch = RequestBatch::default();
     let mut buffer = BytesMut::from(&b"*2\r\n$3\r\nGET\r\n$1000000\r\n"[..]);
     decoder.decode(&mut buffer, &mut batch).unwrap();
     let header = buffer.len();

@@ -8,7 +8,7 @@ use kv_store::redis::{self, Spec};
 
 use super::{Context, Session, connections, integer, lower};
 use crate::resp::client::Client;
-use crate::resp::decode::{Arguments, Batch};
+use crate::resp::decode::{Arguments, RequestBatch};
 use crate::resp::push::tracking::Tracking;
 use crate::resp::reply::ErrorLine;
 use crate::resp::state::ServerState;
@@ -19,7 +19,7 @@ const MAX_PREFIXES: usize = 1024;
 impl Session {
     /// Whether a client with tracking may cache a linearizable read of a batch.
     #[inline(never)]
-    pub(in crate::resp) fn may_cache(&self, batch: &Batch) -> bool {
+    pub(in crate::resp) fn may_cache(&self, batch: &RequestBatch) -> bool {
         let must_opt = !self.has_opted && self.tracking.as_ref().is_some_and(|it| it.opts_in == Some(true));
         let caches =
             |spec: &Spec| if must_opt { spec.name == "client|caching" } else { spec.has(READONLY | LUA) };

@@ -122,8 +122,8 @@ impl BlockedClients {
         }
     }
 
-    /// Returns the registration and the index, and a 1, by which a node of 0.6.0 sees that replies are
-    /// kept.
+    /// Returns the registration and the index, and a 1, by which a node of 0.6.0 sees that replies
+    /// are kept.
     fn open(&mut self, write_batch: &mut WriteBatch<'_>, words: Words<'_>) -> redis::Result {
         let node = NodeId(number(words, 2)?);
         if words.len() < 5 {

@@ -48,7 +48,8 @@ fn entries_of_both_versions_are_read() {
     assert_eq!(bodies[0].time, None);
     assert_eq!(bodies[1].time, Some(u64::MAX));
     assert_eq!(bodies[0].body, bodies[1].body);
-    let expected = Batch { rules: Rules::Original, value_bytes: 5, reply_bytes: 6, programs: programs() };
+    let expected =
+        ProgramBatch { rules: Rules::Original, value_bytes: 5, reply_bytes: 6, programs: programs() };
     assert_eq!(bodies[2], Entry { time: Some(1_700_000_000_000), body: Body::Programs(expected) });
     let command = Command::from(Write::Choose(choice()));
     assert_eq!(bodies[3], Entry { time: Some(7), body: Body::Bounded { value_bytes: 8, command } });

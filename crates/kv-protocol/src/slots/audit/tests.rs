@@ -52,13 +52,13 @@ fn clean(own: &mut Ownership) {
 }
 
 fn facts(world: &World) -> Facts {
-    let witness = |(own, map): &(Ownership, Map)| Witness {
+    let report = |(own, map): &(Ownership, Map)| LeaderReport {
         own: own.clone(),
         rank: map.rank(),
         nodes: vec![String::new()],
-        ..Witness::default()
+        ..LeaderReport::default()
     };
-    Facts { map: world[0].1.clone(), witnesses: world.iter().map(witness).collect(), ..Facts::default() }
+    Facts { map: world[0].1.clone(), reports: world.iter().map(report).collect(), ..Facts::default() }
 }
 
 fn servers(world: &World) -> Vec<ShardId> {
@@ -69,14 +69,14 @@ fn servers(world: &World) -> Vec<ShardId> {
 fn repair(world: &mut World) -> Vec<(BreachKind, ShardId)> {
     for _ in 0..12 {
         let facts = facts(world);
-        let index = |it: &Witness| facts.witnesses.iter().position(|other| other == it).unwrap();
+        let index = |it: &LeaderReport| facts.reports.iter().position(|other| other == it).unwrap();
         if let Some(donor) = facts.donor() {
             world[0].1 = world[index(donor)].1.clone();
         }
         let verdict = facts.judge();
         let before = servers(world).len();
         let mut correct =
-            |it: &Witness, correction| world[index(it)].0 = it.own.corrected(&correction, 0).unwrap();
+            |it: &LeaderReport, correction| world[index(it)].0 = it.own.corrected(&correction, 0).unwrap();
         match verdict.actions.first() {
             Some(Action::Suspend(it)) => correct(it, Correction::Suspend { incarnation: 9 }),
             Some(Action::Fence(it)) => correct(it, Correction::Fence),

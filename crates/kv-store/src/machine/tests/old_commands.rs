@@ -1,7 +1,7 @@
 //! Each rule in which a command of an old entry differs from today's command.
 
 use kv_protocol::command::Write;
-use kv_protocol::command::program::{Batch, Program, Reply, Rules, encode_replies_with};
+use kv_protocol::command::program::{Program, ProgramBatch, Reply, Rules, encode_replies_with};
 use kv_protocol::command::reply::Types;
 use kv_protocol::command::write::MAX_KEY_BYTES;
 use kv_values::value::Value;
@@ -27,7 +27,8 @@ fn store() -> Driver {
 /// Executes commands as one old entry that is not stored, and inspects its write batch.
 fn after<T>(driver: &Driver, lines: &[&str], inspect: impl FnOnce(&WriteBatch<'_>) -> T) -> T {
     let programs: Vec<Program> = lines.iter().map(|line| single(line)).collect();
-    let entry = Batch { rules: Rules::Corrected, value_bytes: 1 << 20, reply_bytes: usize::MAX, programs };
+    let entry =
+        ProgramBatch { rules: Rules::Corrected, value_bytes: 1 << 20, reply_bytes: usize::MAX, programs };
     let counts = driver.machine.counts();
     let mut pending = Pending::default();
     let mut batch = WriteBatch::for_entry(&driver.machine.contents, &counts, driver.index + 1, START)

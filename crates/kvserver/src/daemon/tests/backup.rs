@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use kv_listeners::resp::decode::{Batch, Decoder, Limits};
+use kv_listeners::resp::decode::{Decoder, Limits, RequestBatch};
 use kv_protocol::command::Program;
 use kv_protocol::command::program::Call;
 use kv_store::keyspace::Totals;
@@ -55,7 +55,7 @@ fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {
         writer.join().unwrap();
 
         let mut buffer = bytes::BytesMut::from(&dump[..]);
-        let mut batch = Batch::default();
+        let mut batch = RequestBatch::default();
         let mut decoder = Decoder::new(Limits { batch_requests: 10_000, ..Limits::default() });
         decoder.decode(&mut buffer, &mut batch).unwrap();
         assert_eq!(batch.len(), 500 + 1 + 1 + 1, "keys, SELECT, a key in database 7, ECHO");

@@ -7,7 +7,7 @@ use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::JoinHandle;
 use fiber_runtime::sync::Spin;
 use kv_client::{ClerkError, Operation, Transaction, Watch, WatchError};
-use kv_listeners::resp::decode::{Batch, Decoder, Limits};
+use kv_listeners::resp::decode::{Decoder, Limits, RequestBatch};
 use kv_protocol::command::{Change, Condition, Event};
 use kv_protocol::slots::{Redirect, ReshardRequest, SHARD_BIT, ShardId, slot};
 use kv_protocol::wire::proto::{KvWatchClient, WatchRequest};
@@ -146,7 +146,7 @@ fn keys_of(backup: &[u8]) -> Vec<(u8, Bytes)> {
     let bulk_bytes = 1 << 20;
     let request_bytes = 1 << 20;
     let limits = Limits { arguments: 8, bulk_bytes, request_bytes, inline_bytes: 1, batch_requests: 1 << 20 };
-    let mut batch = Batch::default();
+    let mut batch = RequestBatch::default();
     let mut database = 0;
     let mut keys = Vec::new();
     Decoder::new(limits).decode(&mut backup.into(), &mut batch).unwrap();
