@@ -19,29 +19,24 @@ pub struct Endpoint(#[doc(hidden)] pub Uri);
 
 impl Endpoint {
     /// Reads the base URL of `OTEL_EXPORTER_OTLP_ENDPOINT`. The port is that of its scheme.
-    #[doc(hidden)]
     pub fn below(text: &str) -> Result<Endpoint, String> {
         parse(text, 80, with_path_of_traces)
     }
 
     /// Reads the URL of `OTEL_EXPORTER_OTLP_TRACES_ENDPOINT`, which is used unchanged.
-    #[doc(hidden)]
     pub fn exactly(text: &str) -> Result<Endpoint, String> {
         parse(text, 80, |path| Some(path.to_owned()))
     }
 
-    #[doc(hidden)]
     pub fn is_encrypted(&self) -> bool {
         self.0.scheme_str() == Some("https")
     }
 
     /// A name or an IP address. An IPv6 address has no brackets.
-    #[doc(hidden)]
     pub fn host(&self) -> &str {
         self.0.host().expect("an endpoint has a host").trim_matches(['[', ']'])
     }
 
-    #[doc(hidden)]
     pub fn port(&self) -> u16 {
         self.0.port_u16().expect("an endpoint has a port")
     }

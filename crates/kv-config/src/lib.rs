@@ -22,7 +22,6 @@ mod ports;
 
 mod credentials;
 
-#[doc(hidden)]
 pub mod redis;
 
 pub mod redis_values;

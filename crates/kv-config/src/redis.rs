@@ -11,7 +11,6 @@ use Action::{Ignore, Refuse, RefuseUnless, RefuseWithTls, Translate};
 /// What the program does with a setting when it runs as `redis-server`. A setting that prevents a
 /// loss or closes an access is never ignored, unless a node meets each of its values anyway.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub enum Action {
     /// The setting takes effect.
     Translate,
@@ -141,7 +140,6 @@ pub fn advice(name: &str) -> Option<&'static str> {
 }
 
 /// Returns the action and the advice for a name in lower case.
-#[doc(hidden)]
 pub fn row(name: &str) -> Option<(Action, &'static str)> {
     // These have `_` in Redis, and `-` in Valkey.
     let name = if name.ends_with("_cpulist") { &name.replace('_', "-") } else { name };
@@ -154,7 +152,6 @@ pub fn row(name: &str) -> Option<(Action, &'static str)> {
     found.map(|(_, action, advice)| (*action, *advice))
 }
 
-#[doc(hidden)]
 pub fn translated() -> impl Iterator<Item = &'static str> {
     ROWS.iter()
         .filter(|(_, action, _)| matches!(action, Translate))

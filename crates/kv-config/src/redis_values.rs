@@ -13,13 +13,11 @@ use kv_protocol::text::is_none;
 pub struct SavePoints(Vec<(u64, u64)>);
 
 impl SavePoints {
-    #[doc(hidden)]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Whether a file is to be written again, given its `age` and the `changes` that it lacks.
-    #[doc(hidden)]
     pub fn is_due(&self, age: Duration, changes: u64) -> bool {
         self.0.iter().any(|(seconds, least)| age.as_secs() >= *seconds && changes >= (*least).max(1))
     }

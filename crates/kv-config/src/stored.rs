@@ -84,15 +84,12 @@ pub fn stored_setting(name: &str, value: Option<&str>) -> Result<(&'static str, 
 /// A setting of `CONFIG SET` with its value. It is displayed as `CONFIG GET` shows the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stored {
-    #[doc(hidden)]
     pub name: &'static str,
-    #[doc(hidden)]
     pub value: i64,
 }
 
 impl Stored {
     /// Reads a setting as the store has it. `None` if `CONFIG SET` has no such setting.
-    #[doc(hidden)]
     pub fn decode(name: &[u8], value: &[u8]) -> Option<Stored> {
         let name = match str::from_utf8(name).ok()? {
             MEMORY_SETTING => MEMORY_SETTING,

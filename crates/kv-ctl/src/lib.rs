@@ -32,7 +32,6 @@ mod watch;
 pub use kv_transfer::offline::OfflineBackup;
 
 pub use pages::Pages;
-#[doc(hidden)]
 pub use shards::join_shards;
 
 use std::ffi::OsString;
@@ -58,7 +57,6 @@ use endpoints::{Endpoint, addresses};
 use output::Output;
 use survey::Surveys;
 
-#[doc(hidden)]
 pub use kv_transfer::terminal::{output_failure, print};
 pub use kv_transfer::terminal::{say, show_usage};
 

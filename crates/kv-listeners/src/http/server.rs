@@ -28,7 +28,6 @@ pub struct Server {
 
 impl Server {
     /// Listens on `address`. Called in a fiber.
-    #[doc(hidden)]
     pub fn open(
         address: SocketAddr,
         config: Config,

@@ -327,7 +327,6 @@ impl Output {
 
     /// Appends the reply of a command.
     #[inline(always)]
-    #[doc(hidden)]
     pub fn reply(&mut self, reply: &Reply, version: Version) {
         // Most replies are one of these, and need no stack frame for the recursion.
         match reply {

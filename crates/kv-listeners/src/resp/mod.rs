@@ -75,16 +75,12 @@ mod statistics;
 mod settings;
 
 pub mod encode;
-#[doc(hidden)]
 pub mod lifecycle;
-#[doc(hidden)]
 pub mod rdb_file;
 
 pub use decode::{Limits, ProtocolError};
 pub use encode::Version;
 
-#[doc(hidden)]
 pub use local::memory;
 pub use server::{Config, Server, ServerHandle};
-#[doc(hidden)]
 pub use statistics::{CommandTotals, SlowCommand, Statistics};

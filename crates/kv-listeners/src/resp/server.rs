@@ -46,7 +46,6 @@ pub struct Server {
 
 impl Server {
     /// Listens on `address`. Called in a fiber.
-    #[doc(hidden)]
     pub fn open(
         address: SocketAddr,
         config: Config,
@@ -57,7 +56,6 @@ impl Server {
     }
 
     /// Listens on sockets that are open.
-    #[doc(hidden)]
     pub fn on(
         mut sockets: Vec<Socket>,
         config: Config,
@@ -95,21 +93,18 @@ impl Server {
     }
 
     /// Traces commands. Called before [`Server::handle`].
-    #[doc(hidden)]
     pub fn traces(mut self, traces: Option<Traces>) -> Server {
         Arc::get_mut(&mut self.state).expect("nothing shares the server yet").traces = traces;
         self
     }
 
     /// Lets scripts show their commands to the same clients. Called before [`Server::handle`].
-    #[doc(hidden)]
     pub fn monitors(mut self, monitors: Arc<Monitors>) -> Server {
         Arc::get_mut(&mut self.state).expect("nothing shares the server yet").monitors = monitors;
         self
     }
 
     /// Lets clients save the keys and stop the node. Called before [`Server::handle`].
-    #[doc(hidden)]
     pub fn saving(mut self, lifecycle: Arc<Lifecycle>, rdb_file: Option<Arc<RdbFile>>) -> Server {
         let state = Arc::get_mut(&mut self.state).expect("nothing shares the server yet");
         state.lifecycle = lifecycle;
@@ -118,7 +113,6 @@ impl Server {
     }
 
     /// Returns what scripts reach of it. Like a handle, it shares the server.
-    #[doc(hidden)]
     pub fn for_scripts(&self) -> Box<dyn session::Listener> {
         Box::new(ForScripts { state: Arc::downgrade(&self.state) })
     }
@@ -232,13 +226,11 @@ impl session::Listener for ForScripts {
 }
 
 impl ServerHandle {
-    #[doc(hidden)]
     pub fn statistics(&self) -> Arc<Statistics> {
         Arc::clone(&self.state.statistics)
     }
 
     /// Sends the clients to other nodes before a graceful shutdown. Called in a fiber.
-    #[doc(hidden)]
     pub fn drain(&self, length: Duration) {
         drain::drain(&self.state, length);
     }
@@ -247,7 +239,6 @@ impl ServerHandle {
     ///
     /// # Errors
     /// The question is not known.
-    #[doc(hidden)]
     pub fn answer_node(&self, words: &[Bytes]) -> Result<ClientsResponse, String> {
         let counted = |count| ClientsResponse { count, ..ClientsResponse::default() };
         match words {
@@ -267,7 +258,6 @@ impl ServerHandle {
     }
 
     /// Returns the requests for the hottest keys, for `kvctl top`. The first call begins to count.
-    #[doc(hidden)]
     pub fn hot_keys(&self, sight: &Sight<'_>) -> KeyTotals {
         self.state.hot_keys.for_top(sight)
     }

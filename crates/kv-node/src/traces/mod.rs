@@ -17,12 +17,10 @@
 
 mod environment;
 mod exporter;
-#[doc(hidden)]
 pub mod names;
 pub mod otlp;
 mod post;
 #[cfg(any(test, feature = "sim"))]
-#[doc(hidden)]
 pub mod testing;
 #[cfg(test)]
 mod tests;
@@ -44,7 +42,6 @@ use exporter::{Exporter, Target};
 
 /// The traces of one node. Cheap to clone.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Traces {
     /// Of the commands that belong to no trace yet.
     share: f64,

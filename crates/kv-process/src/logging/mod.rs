@@ -15,7 +15,6 @@ mod escape;
 
 mod file;
 
-#[doc(hidden)]
 pub mod filter;
 
 #[cfg(test)]
@@ -30,12 +29,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tracing_subscriber::fmt::time::SystemTime;
 use tracing_subscriber::{EnvFilter, reload};
 
-#[doc(hidden)]
 pub use escape::{escaped, is_control};
 use file::LogFile;
-#[doc(hidden)]
 pub use filter::filter;
-#[doc(hidden)]
 pub use writer::write_error;
 pub use writer::{Guard, LineQueue, dropped_lines};
 

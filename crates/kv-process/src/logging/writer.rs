@@ -27,7 +27,6 @@ static DROPPED: AtomicU64 = AtomicU64::new(0);
 static WRITE_ERROR: AtomicI32 = AtomicI32::new(0);
 
 /// Why the last lines of this process were not written.
-#[doc(hidden)]
 pub fn write_error() -> Option<io::Error> {
     let code = WRITE_ERROR.load(Ordering::Relaxed);
     (code != 0).then(|| io::Error::from_raw_os_error(code))

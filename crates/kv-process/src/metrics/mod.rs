@@ -9,7 +9,6 @@ pub mod text;
 
 pub mod value;
 
-#[doc(hidden)]
 pub mod clerks;
 mod distribution;
 
@@ -26,10 +25,8 @@ use std::sync::Arc;
 
 use fiber_runtime::sync::Spin;
 
-#[doc(hidden)]
 pub use distribution::Distribution;
 pub use text::Text;
-#[doc(hidden)]
 pub use value::{Buckets, Sample};
 pub use value::{Counter, Gauge, Histogram};
 
@@ -43,7 +40,6 @@ pub struct Registry {
     /// See [`Registry::before_reads`].
     flushes: Arc<Spin<Arc<[Flush]>>>,
     /// Each part that has metrics reports the failures of its background jobs here.
-    #[doc(hidden)]
     pub failures: Failures,
 }
 
@@ -84,7 +80,6 @@ impl Registry {
     }
 
     /// The counter that the Redis port and the dashboard share.
-    #[doc(hidden)]
     pub fn wrong_passwords(&self) -> Arc<Counter> {
         let help = "Attempts of Redis clients and browsers to log in with a wrong password.";
         self.counter("kv_wrong_passwords_total", help, &[])
@@ -154,7 +149,6 @@ impl Registry {
     }
 
     /// Calls `flush` before each reading, for a part whose workers gather their counts separately.
-    #[doc(hidden)]
     pub fn before_reads(&self, flush: impl Fn() + Send + Sync + 'static) {
         let flush: Flush = Arc::new(flush);
         self.flushes.lock(|all| *all = all.iter().cloned().chain([flush]).collect());
@@ -168,7 +162,6 @@ impl Registry {
     }
 
     /// The counters of this name together, as far as `counts` accepts the value of their one label.
-    #[doc(hidden)]
     pub fn sum_where(&self, name: &str, counts: impl Fn(&str) -> bool) -> u64 {
         let families = self.current();
         let figure = |(labels, series): &(String, Series)| match series {
@@ -203,7 +196,6 @@ impl Registry {
     }
 
     /// What the histograms of these names have counted, together.
-    #[doc(hidden)]
     pub fn distribution(&self, names: &[&str]) -> Distribution {
         let mut sum = Buckets::default();
         self.visit(names, |series| {

@@ -40,7 +40,6 @@ pub struct Usage {
 }
 
 /// The resident memory of this process.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Resident {
     pub bytes: u64,
@@ -50,7 +49,6 @@ pub struct Resident {
 }
 
 /// See [`recent`].
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
     pub usage: Usage,
@@ -70,7 +68,6 @@ fn read(path: impl AsRef<Path>) -> std::io::Result<String> {
 }
 
 /// The ID of this process; 1 on a simulated host.
-#[doc(hidden)]
 pub fn id() -> u32 {
     if is_simulated() { 1 } else { std::process::id() }
 }
@@ -100,7 +97,6 @@ fn usage_with(resident: Resident) -> Usage {
 }
 
 /// Reads the kernel's figures; zeros where `/proc` is not there.
-#[doc(hidden)]
 pub fn resident() -> Resident {
     let status = read("/proc/self/status").unwrap_or_default();
     let [bytes, peak_bytes, anonymous_bytes] =
@@ -110,7 +106,6 @@ pub fn resident() -> Resident {
 
 /// Returns figures that are at most [`SAMPLE_PERIOD`] old. Reading them takes longer than the rest
 /// of `INFO`.
-#[doc(hidden)]
 pub fn recent() -> Sample {
     static LAST: Spin<Option<(Instant, Sample)>> = Spin::new(None);
     sampled(&LAST, SAMPLE_PERIOD, || {
@@ -141,7 +136,6 @@ fn figure(text: &str, name: &str) -> u64 {
 }
 
 /// The memory that this process may take: that of its container, or of the machine.
-#[doc(hidden)]
 pub fn usable_memory_bytes() -> u64 {
     /// The status asks every few seconds, and the answer takes a dozen files.
     static LAST: Spin<Option<(Instant, u64)>> = Spin::new(None);
@@ -149,7 +143,6 @@ pub fn usable_memory_bytes() -> u64 {
 }
 
 /// The limit of its control group, if that is within the memory of the machine.
-#[doc(hidden)]
 pub fn container_memory_bytes() -> Option<u64> {
     if is_simulated() {
         return None;

@@ -62,7 +62,6 @@ const EXPOSED_NS: RangeInclusive<u64> = 10_000..=10_000_000_000;
 
 /// A duration with its bucket, for several histograms.
 #[derive(Clone, Copy)]
-#[doc(hidden)]
 pub struct Sample {
     pub nanos: u64,
     bucket: usize,
@@ -82,7 +81,6 @@ impl Sample {
 }
 
 /// The buckets of a [`Histogram`], for an owner that has a lock.
-#[doc(hidden)]
 pub struct Buckets([u64; BUCKETS]);
 
 impl Default for Buckets {
@@ -126,7 +124,6 @@ impl Histogram {
     }
 
     /// Counts the durations in `buckets`, which together take `sum_ns`.
-    #[doc(hidden)]
     pub fn add_all(&self, buckets: &Buckets, sum_ns: u64) {
         self.0.add_all(&buckets.0, sum_ns);
     }
@@ -142,7 +139,6 @@ impl Histogram {
     }
 
     /// The counts at this moment.
-    #[doc(hidden)]
     pub fn distribution(&self) -> Distribution {
         self.buckets().distribution()
     }

@@ -3,7 +3,7 @@
 //!
 //! - [`mod@write`]: requests that go through the log; [`read`]: those that do not; [`program`]: all
 //!   other commands of Redis; [`choice`]: transactions of clerks.
-//! - [`backend`]: the interface between the protocol servers and the node; [`health`]: which
+//! - [`backend`]: requests with their responses, and the status of a node; [`health`]: which
 //!   members are up.
 //! - [`codec`]: the binary form of all of them: in log entries, in the session tables of snapshots,
 //!   and in the frames that followers forward to the leader.

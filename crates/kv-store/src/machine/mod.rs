@@ -210,7 +210,6 @@ impl KvMachine {
     }
 
     /// Makes the machine of a witness, whose store stays empty.
-    #[doc(hidden)]
     pub fn witness() -> KvMachine {
         KvMachine { is_witness: true, ..KvMachine::new() }
     }

@@ -32,7 +32,6 @@ impl Renames {
     }
 
     /// The commands with their new names, which are secrets.
-    #[doc(hidden)]
     pub fn reveal(&self) -> &[(&'static str, String)] {
         &self.0
     }

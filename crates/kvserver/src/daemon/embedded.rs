@@ -42,7 +42,7 @@ impl Embedded {
     /// # Errors
     /// The address cannot be bound.
     pub fn listen(node: &Node, address: SocketAddr, config: resp::Config) -> io::Result<resp::Server> {
-        resp::Server::open(address, config, Arc::clone(&node.api), &node.metrics)
+        resp::Server::open(address, config, Arc::clone(&node.services.api), &node.metrics)
     }
 
     /// As [`Embedded::listen`]. The commands of the listener pass through what `wrap` makes of the
@@ -56,7 +56,8 @@ impl Embedded {
         config: resp::Config,
         wrap: impl FnOnce(Box<dyn Run>) -> Box<dyn Run>,
     ) -> io::Result<resp::Server> {
-        let api = NodeApi::new(wrap(Box::new(node.calls.clone())), Box::new(node.calls.clone()));
+        let api =
+            NodeApi::new(wrap(Box::new(node.services.calls.clone())), Box::new(node.services.calls.clone()));
         resp::Server::open(address, config, api, &node.metrics)
     }
 
@@ -69,7 +70,7 @@ impl Embedded {
         address: SocketAddr,
         config: http::Config,
     ) -> io::Result<http::Server> {
-        http::Server::open(address, config, Arc::clone(&node.api), &node.metrics)
+        http::Server::open(address, config, Arc::clone(&node.services.api), &node.metrics)
     }
 
     /// Stops the node, without waiting for its clients or for a successor.

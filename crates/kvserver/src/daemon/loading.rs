@@ -46,16 +46,16 @@ fn await_own_version(node: &Node) {
 /// Runs `load` on a fiber of its own.
 pub(super) fn spawn(node: Arc<Node>, load: Load, events: Sender<Event>) {
     let run = move || {
-        while !node.group.is_stopping() && node.reporter.readiness().is_err() {
+        while !node.group.is_stopping() && node.reports.reporter.readiness().is_err() {
             time::sleep(POLL);
         }
         await_own_version(&node);
         if node.group.is_stopping() {
             return;
         }
-        match load(node.api(), &node.lifecycle) {
+        match load(node.api(), &node.upkeep.lifecycle) {
             // The node stops.
-            Ok(()) if node.lifecycle.is_loading() => {}
+            Ok(()) if node.upkeep.lifecycle.is_loading() => {}
             Ok(()) => manager::notify(manager::READY),
             Err(problem) => {
                 let error = NodeError::System { action: "start", source: io::Error::other(problem) };

@@ -147,8 +147,8 @@ pub(crate) fn run_process(
         settings: settings.clone(),
         log,
         failures: running.node.group.failures.clone(),
-        auth: Arc::clone(&running.node.auth),
-        certificates: Arc::clone(&running.node.certificates),
+        auth: Arc::clone(&running.node.requests.auth),
+        certificates: Arc::clone(&running.node.requests.certificates),
         resp: running.resp.as_ref().map(|(handle, _)| handle.clone()),
         password_error: None,
     });

@@ -55,8 +55,8 @@ impl Reload {
     /// Takes the parts of a node that has started again in this process.
     pub(crate) fn follow(&mut self, running: &Running) {
         self.failures = running.node.group.failures.clone();
-        self.auth = Arc::clone(&running.node.auth);
-        self.certificates = Arc::clone(&running.node.certificates);
+        self.auth = Arc::clone(&running.node.requests.auth);
+        self.certificates = Arc::clone(&running.node.requests.certificates);
         self.resp = running.resp.as_ref().map(|(handle, _)| handle.clone());
     }
 

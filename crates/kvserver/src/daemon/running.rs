@@ -51,12 +51,12 @@ impl Running {
     /// Writes the files for Redis with all writes of this node's clients, and ends their
     /// connections. Returns at once without `rdb_file`. Called in a fiber.
     pub(super) fn save(&mut self, grace: Duration) -> Result<(), String> {
-        let Some(file) = self.node.rdb_file.clone() else { return Ok(()) };
+        let Some(file) = self.node.upkeep.rdb_file.clone() else { return Ok(()) };
         if !file.is_alone() {
             // A listener that was cancelled is closed, too.
             let _ = self.close_resp(grace).map(JoinHandle::join);
         }
-        let lifecycle = &self.node.lifecycle;
+        let lifecycle = &self.node.upkeep.lifecycle;
         let saving =
             match [&lifecycle.demands_save, &lifecycle.skips_save].map(|it| it.load(Ordering::SeqCst)) {
                 [true, _] => Saving::Always,
@@ -99,7 +99,7 @@ impl Running {
             // A listener that was cancelled is closed, too.
             let _ = listener.join();
         }
-        if let Some(archiver) = &self.node.archiver {
+        if let Some(archiver) = &self.node.upkeep.archiver {
             archiver.close(deadline.saturating_duration_since(time::now()) / 2);
         }
         self.node.group.transfer_leadership(&[]);

@@ -49,7 +49,7 @@ pub fn set_pace(pace: fn(Work)) {
 
 /// The JSON of `/verdict`. Called in a fiber of the node's host.
 pub fn verdict(node: &Node) -> serde_json::Value {
-    node.dashboard.verdict_json()
+    node.reports.dashboard.verdict_json()
 }
 
 /// Returns the hash slot of a key.
@@ -195,10 +195,10 @@ impl Model {
 
 /// What a node knows of the archive, if it has one.
 pub fn archive_status(node: &Node) -> Option<ArchiveStatus> {
-    node.archiver.as_ref()?.status()
+    node.upkeep.archiver.as_ref()?.status()
 }
 
 /// Returns the answer of a node to `kvctl archive base`, as JSON.
 pub fn order_base(node: &Node, number: Option<u64>) -> serde_json::Value {
-    serde_json::json!(node.archiver.as_ref().map(|archiver| archiver.order_base(number)))
+    serde_json::json!(node.upkeep.archiver.as_ref().map(|archiver| archiver.order_base(number)))
 }

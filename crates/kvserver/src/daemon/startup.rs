@@ -80,14 +80,14 @@ pub(super) fn start_on(
     let is_witness = config.is_witness(id.0);
     let sockets = match is_witness {
         true => Vec::new(),
-        false => sockets::open(addresses.resp, &settings, node.certificates.resp.as_ref())?,
+        false => sockets::open(addresses.resp, &settings, node.requests.certificates.resp.as_ref())?,
     };
     let resp = match sockets.is_empty() {
         true => None,
         false => Some(open_resp(sockets, &node, &settings, limits, tls.as_ref())?),
     };
 
-    if let Some(warning) = node.auth.configured_secret().warning() {
+    if let Some(warning) = node.requests.auth.configured_secret().warning() {
         tracing::warn!("{warning}");
     }
     let protected = config.protected_ports(id.0);
@@ -99,13 +99,13 @@ pub(super) fn start_on(
         tracing::warn!("sync=none: a power failure loses acknowledged writes");
     }
     node.peers.connect(&config);
-    let mut agent =
-        Agent::open(Arc::clone(&node.host), has_data).map_err(|error| start_failure(&config, id, error))?;
+    let mut agent = Agent::open(Arc::clone(&node.services.host), has_data)
+        .map_err(|error| start_failure(&config, id, error))?;
 
     let clients = ClientsService {
         renames: node.config.settings.rename_commands.clone(),
         listener: resp.as_ref().map(|(handle, _)| handle.clone()),
-        auth: Arc::clone(&node.auth),
+        auth: Arc::clone(&node.requests.auth),
     };
     let rpc = open_rpc(addresses.rpc, &node, clients, limits, tls.as_ref());
     let rpc = match rpc {
@@ -129,12 +129,12 @@ pub(super) fn start_on(
     };
     let agent = begun.is_ok().then(|| kv_process::runtime::in_background("members").spawn(run));
     node.start();
-    let dashboard = Arc::clone(&node.dashboard);
+    let dashboard = Arc::clone(&node.reports.dashboard);
     let listener = resp.as_ref().map(|(handle, _)| handle.statistics());
     kv_process::runtime::in_background("record-history")
         .spawn(move || dashboard.record_history(listener))
         .detach();
-    let consistency = Arc::clone(&node.consistency);
+    let consistency = Arc::clone(&node.upkeep.consistency);
     let compare = move || consistency.compare_states();
     let comparing =
         (!is_witness).then(|| kv_process::runtime::in_background("compare-states").spawn(compare));
@@ -156,34 +156,37 @@ fn open_rpc(
 ) -> Result<fiber_rpc::ServerHandle, NodeError> {
     let settings = &node.config.settings;
     let members = Arc::clone(&node.members);
-    let gate = Gate::new(Arc::clone(&node.auth), node.group.config.is_witness, &node.metrics);
+    let gate = Gate::new(Arc::clone(&node.requests.auth), node.group.config.is_witness, &node.metrics);
     let mut rpc = Server::builder()
         .admission(PeerAdmission { gate: gate.clone(), budget: Arc::clone(&node.group.store.budget) })
         .interceptor(gate)
-        .service(LoginService::new(Arc::clone(&node.auth)))
+        .service(LoginService::new(Arc::clone(&node.requests.auth)))
         .reflection(true)
         .diagnostics(node.peers.diagnostics().clone())
-        .service(node.raft.clone())
-        .service(proto::KvPeerServer::new(node.peer_service.clone()))
-        .service(proto::KvMeetingServer::new(node.peer_service.clone()))
-        .service(proto::KvLineageServer::new(node.peer_service.clone()))
+        .service(node.services.raft.clone())
+        .service(proto::KvPeerServer::new(node.services.peer_service.clone()))
+        .service(proto::KvMeetingServer::new(node.services.peer_service.clone()))
+        .service(proto::KvLineageServer::new(node.services.peer_service.clone()))
         .service(proto::KvClockServer::new(ClockService(Arc::clone(&node.group))))
         .service(proto::KvClientsServer::new(clients))
-        .service(proto::KvHistoryServer::new(HistoryService(Arc::clone(&node.dashboard))))
+        .service(proto::KvHistoryServer::new(HistoryService(Arc::clone(&node.reports.dashboard))))
         .service(proto::KvStateServer::new(StateService(Arc::clone(&node.group))))
-        .service(node.change_source.clone())
-        .service(DriftService(Arc::clone(&node.drift)))
-        .service(ArchiveService { sharing: Arc::clone(&node.sharing), archiver: node.archiver.clone() })
-        .service(proto::KvServer::new(node.service.clone()))
-        .service(proto::KvStreamServer::new(node.service.clone()))
-        .service(proto::KvProgramServer::new(node.service.clone()))
-        .service(proto::KvMembersServer::new(node.service.clone()))
-        .service(proto::KvHealthServer::new(node.service.clone()))
-        .service(proto::KvBackupServer::new(node.service.clone()))
-        .service(proto::KvWatchServer::new(node.service.clone()))
-        .service(proto::KvOwnersServer::new(node.shards_service.clone()))
-        .service(proto::KvRelayServer::new(node.shards_service.clone()))
-        .service(proto::KvShardsServer::new(node.shards_service.clone()))
+        .service(node.services.change_source.clone())
+        .service(DriftService(Arc::clone(&node.reports.drift)))
+        .service(ArchiveService {
+            sharing: Arc::clone(&node.owners.sharing),
+            archiver: node.upkeep.archiver.clone(),
+        })
+        .service(proto::KvServer::new(node.services.service.clone()))
+        .service(proto::KvStreamServer::new(node.services.service.clone()))
+        .service(proto::KvProgramServer::new(node.services.service.clone()))
+        .service(proto::KvMembersServer::new(node.services.service.clone()))
+        .service(proto::KvHealthServer::new(node.services.service.clone()))
+        .service(proto::KvBackupServer::new(node.services.service.clone()))
+        .service(proto::KvWatchServer::new(node.services.service.clone()))
+        .service(proto::KvOwnersServer::new(node.services.shards_service.clone()))
+        .service(proto::KvRelayServer::new(node.services.shards_service.clone()))
+        .service(proto::KvShardsServer::new(node.services.shards_service.clone()))
         .packed_connections(kv_process::runtime::PACKED_PEER_CONNECTIONS)
         .limits(server_limits(settings, limits))
         .overflow(MEMBER_CONNECTIONS, move |address| members.has_peer_at(address))
@@ -211,7 +214,7 @@ fn open_http(
         ..http::Config::default()
     };
 
-    let server = http::Server::open(address, config, Arc::clone(&node.api), &node.metrics)
+    let server = http::Server::open(address, config, Arc::clone(&node.services.api), &node.metrics)
         .map_err(|source| NodeError::Listen { door: "http", address, source })?;
 
     let server = match tls {
@@ -250,15 +253,15 @@ fn open_resp(
     };
 
     let port = sockets[0].local_addr().map_or(0, |address| address.port());
-    let server = resp::Server::on(sockets, config, Arc::clone(&node.api), &node.metrics)
+    let server = resp::Server::on(sockets, config, Arc::clone(&node.services.api), &node.metrics)
         .map_err(|source| NodeError::System { action: "listen for Redis clients", source })?;
 
     let server = server
-        .access(node.auth.conf_password(), settings.protects_redis_port(port))
+        .access(node.requests.auth.conf_password(), settings.protects_redis_port(port))
         .traces(node.peers.traces().cloned());
     let server = server.monitors(Arc::clone(&node.monitors));
-    let server = server.saving(Arc::clone(&node.lifecycle), node.rdb_file.clone());
-    let only_tls = node.certificates.resp.as_ref().filter(|_| port == settings.resp_tls_port);
+    let server = server.saving(Arc::clone(&node.upkeep.lifecycle), node.upkeep.rdb_file.clone());
+    let only_tls = node.requests.certificates.resp.as_ref().filter(|_| port == settings.resp_tls_port);
     let server = match tls.map(|tls| &tls.clients).or(only_tls) {
         None => server,
         Some(tls) => server.tls(tls.clone()),

@@ -88,7 +88,7 @@ pub(super) fn supervise(
     let deadline =
         time::now() + if matches!(reason, Stop::Failed(_)) { Duration::ZERO } else { stop_timeout };
     let secured = match &running {
-        Some(running) if is_graceful => running.node.storage_check.secure_snapshot(deadline),
+        Some(running) if is_graceful => running.node.upkeep.storage_check.secure_snapshot(deadline),
         _ => Ok(()),
     };
     if let Some(running) = running {
@@ -117,7 +117,7 @@ fn watch(running: &mut Running, events: &Sender<Event>) {
     spawn("watch-cluster", Box::new(|| wait_for_refusal(agent?).map(Event::Stop)));
     spawn("watch-state", Box::new(|| comparing?.join().ok()?.map(Event::Differs)));
     spawn("watch", Box::new(move || wait_for_failure(&node)));
-    let lifecycle = Arc::clone(&running.node.lifecycle);
+    let lifecycle = Arc::clone(&running.node.upkeep.lifecycle);
     if lifecycle.is_redis_server {
         let wait = move || {
             while !lifecycle.shutdown.has_begun() {
@@ -144,7 +144,7 @@ fn wait_for_failure(node: &Node) -> Option<Event> {
     }
     let error = node.group.replica.get()?.wait_fatal()?;
     Some(match &*error {
-        ReplicaError::Invariant(broken) if broken.is_overruled() && node.consistency.may_repair() => {
+        ReplicaError::Invariant(broken) if broken.is_overruled() && node.upkeep.consistency.may_repair() => {
             Event::Differs(broken.message.clone())
         }
         _ => Event::Stop(Stop::Failed(error)),

@@ -29,7 +29,11 @@ impl Node {
         reply_bytes: usize,
         mode: ReadMode,
     ) -> Vec<Answer<Request>> {
-        self.service.clerks.route_requests(batch, FIRST_SHARD, self.api.options(deadline, reply_bytes, mode))
+        self.services.service.clerks.route_requests(
+            batch,
+            FIRST_SHARD,
+            self.api().options(deadline, reply_bytes, mode),
+        )
     }
 
     /// Runs `SCAN`. The page has the next cursor in place of a position.
@@ -56,18 +60,18 @@ impl Node {
         reply_bytes: usize,
         mode: ReadMode,
     ) -> Vec<Answer<Program>> {
-        self.api.run(programs, &self.api.options(deadline, reply_bytes, mode), Port::Plain).into_vec()
+        self.api().run(programs, &self.api().options(deadline, reply_bytes, mode), Port::Plain).into_vec()
     }
 
     pub(super) fn status(&self) -> NodeStatus {
-        self.api.status()
+        self.api().status()
     }
 
     pub(super) fn metrics(&self, out: &mut String) {
-        self.api.metrics(out);
+        self.api().metrics(out);
     }
 
     pub(super) fn ready(&self) -> Result<(), String> {
-        self.api.ready()
+        self.api().ready()
     }
 }

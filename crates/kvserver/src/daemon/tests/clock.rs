@@ -52,7 +52,7 @@ fn assert_absolute_times_work(node: &Node) {
     let script = run(node, "EVAL return(redis.call('time')[1]+3600) 0");
     assert!(matches!(script, Reply::Integer(end) if (at..at + 100).contains(&end)), "{script:?}");
     let backup: Vec<u8> =
-        kv_store::keyspace::Dump::new(node.barrier.state_now(time::now() + TIMEOUT).unwrap())
+        kv_store::keyspace::Dump::new(node.requests.barrier.state_now(time::now() + TIMEOUT).unwrap())
             .flatten()
             .collect();
     assert!(String::from_utf8_lossy(&backup).contains(&format!("PXAT\r\n$13\r\n{at}000")));

@@ -56,7 +56,10 @@ fn a_node_that_differs_stops_serving_keeps_its_files_and_gets_its_data_anew() {
             assert!(node.ready().unwrap_err().contains("differs from the majority"));
             assert!(node.status().note.contains("differs from the majority"));
             assert!(execute_one(node, get("lost")).is_err());
-            assert!(node.barrier.state_now(time::now() + TIMEOUT).is_err(), "no backup has that state");
+            assert!(
+                node.requests.barrier.state_now(time::now() + TIMEOUT).is_err(),
+                "no backup has that state"
+            );
             repair_node(&mut cluster, id);
 
             let node = cluster.node(id);

@@ -119,12 +119,12 @@ fn a_lost_snapshot_is_reported_until_it_can_be_saved_again() {
         let mut metrics = String::new();
         node.metrics(&mut metrics);
         assert!(metrics.contains("kv_job_failing{job_name=\"snapshot_save\"} 1"), "{metrics}");
-        assert!(node.storage_check.secure_snapshot(time::now() + Duration::from_secs(1)).is_err());
+        assert!(node.upkeep.storage_check.secure_snapshot(time::now() + Duration::from_secs(1)).is_err());
         std::fs::remove_file(&folder).unwrap();
         wait("the repair", || node.status().note.is_empty().then_some(()));
 
         std::fs::remove_dir_all(&folder).unwrap();
-        node.storage_check.secure_snapshot(time::now() + TIMEOUT).unwrap();
+        node.upkeep.storage_check.secure_snapshot(time::now() + TIMEOUT).unwrap();
         cluster.stop(0);
         cluster.restart(0);
         cluster.assert_has("k");

@@ -91,7 +91,7 @@ fn followers_that_missed_the_leader_find_it_at_an_address_that_their_conf_file_l
             wait("way to the leader", || (!node.members.misses_leader.load(Ordering::Relaxed)).then_some(()));
             assert!(execute_one(node, put("k", "w")).is_ok());
             let request = change(MemberChange::Promote, moved as u64, &cluster.config);
-            node.changes.change_member(&request, time::now() + TIMEOUT).unwrap();
+            node.upkeep.changes.change_member(&request, time::now() + TIMEOUT).unwrap();
         }
     });
 }

@@ -100,7 +100,7 @@ fn a_follower_that_caught_up_has_every_acknowledged_write() {
             let key = format!("key{number}");
             execute_one(cluster.node(leader), put(&key, "v")).unwrap();
             let follower = cluster.node(follower);
-            follower.barrier.catch_up_with(NodeId(leader as u64), time::now() + TIMEOUT).unwrap();
+            follower.requests.barrier.catch_up_with(NodeId(leader as u64), time::now() + TIMEOUT).unwrap();
             assert!(follower.group.store.view().get(&Bytes::from(key)).is_some(), "after {number} others");
         }
     });
