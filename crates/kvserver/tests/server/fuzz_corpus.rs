@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use kv_protocol::table::flags::INTERNAL;
+
 #[path = "../../../../fuzz/src/node.rs"]
 mod node;
 #[path = "../../../../fuzz/src/store.rs"]
@@ -27,7 +29,9 @@ fn replay(target: &str, mut body: impl FnMut(&[u8])) {
 /// A fuzzer varies what its corpus reaches, and seldom finds a valid command by itself.
 #[test]
 fn redis_clients_may_send_anything_and_the_corpus_executes_every_command_with_keys() {
-    let with_keys = kv_store::redis::rows().iter().filter(|row| !row.key_specs.is_empty());
+    // The Redis port does not offer the internal commands of the tools.
+    let offered = kv_store::redis::rows().iter().filter(|row| !row.has(INTERNAL));
+    let with_keys = offered.filter(|row| !row.key_specs.is_empty());
     let mut missing: BTreeSet<&str> = with_keys.map(|row| row.name).collect();
     println!("{} commands have keys", missing.len());
     assert!(missing.len() > 200, "{missing:?}");
