@@ -13,8 +13,8 @@
 //! here.
 //!
 //! `vfork` and `clone` with shared memory call no handler, and their children may only start
-//! another program. Before that, a child often closes a range of descriptors. The runtime tells
-//! such a call from the parent's own by the process ID
+//! another program. Before that, a child often closes a range of descriptors. The runtime
+//! distinguishes such a call from the parent's own by the process ID
 //! ([`sys::is_child_in_our_memory`](crate::sys::is_child_in_our_memory)). Descriptors that the
 //! child closes one by one count as closed by the parent.
 

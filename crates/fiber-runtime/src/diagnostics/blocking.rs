@@ -14,7 +14,7 @@ use super::dump::{Backtrace, Frame};
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::frames;
 
-/// The most stacks that are told apart. Each starts one thread. Further stacks are ignored.
+/// The most stacks that are distinguished. Each starts one thread. Further stacks are ignored.
 const SITES: usize = 64;
 /// The most frames that are kept of a stack.
 const FRAMES: usize = 48;

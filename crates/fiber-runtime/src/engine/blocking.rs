@@ -473,7 +473,7 @@ impl Inner {
         }
         let me = std::thread::current();
         let mut waited = Duration::ZERO;
-        // The last job stays here until its caller has been told that it is done.
+        // The last job stays here until its caller knows that it is done.
         let mut last: Option<Job> = None;
         loop {
             let next = self.queue.lock(|queue| {

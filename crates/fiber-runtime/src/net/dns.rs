@@ -60,7 +60,7 @@ struct Lookup<F, T> {
     asker: Waiter,
 }
 
-/// Ensures that the waiting fiber is told of the lookup's end, also if the lookup is cancelled.
+/// Ensures that the waiting fiber learns of the lookup's end, also if the lookup is cancelled.
 struct Answering<F, T>(Arc<Lookup<F, T>>);
 
 impl<F: FnOnce() -> T, T> Answering<F, T> {

@@ -396,8 +396,8 @@ impl AsFd for Endpoint {
 
 impl Drop for Endpoint {
     fn drop(&mut self) {
-        // The reactor is told before the descriptor is closed, because afterwards its number may
-        // belong to another file.
+        // The reactor is notified before the descriptor is closed, because afterwards its number
+        // may belong to another file.
         if let Backing::Kernel(fd) = &self.socket {
             reactor::closing(fd.as_raw_fd());
         }

@@ -44,7 +44,7 @@ use post::{MAX_SIGNAL, Post};
 pub struct Signal(c_int);
 
 impl Signal {
-    /// `SIGHUP`: the terminal has gone. By convention, it tells a server to reload its
+    /// `SIGHUP`: the terminal has gone. By convention, it asks a server to reload its
     /// configuration.
     pub const HANGUP: Signal = Signal(libc::SIGHUP);
     /// `SIGINT`: control-C.

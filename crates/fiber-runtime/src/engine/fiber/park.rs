@@ -121,7 +121,7 @@ pub(crate) fn wait_uncancelled(
 
 /// Works as [`wait_nanos`], for a fiber that is cancelled, in the scope of a deadline, held, or in
 /// a span. A deadline that has passed ends the wait as a cancellation does, and
-/// [`super::cancel::unwind`] tells the two apart.
+/// [`super::cancel::unwind`] distinguishes the two.
 #[cold]
 fn wait_within_limit(
     worker: &Worker,

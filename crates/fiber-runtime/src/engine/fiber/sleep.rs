@@ -1,4 +1,4 @@
-//! Sleeps for code that knows nothing of fibers, and so cannot be told that it is cancelled.
+//! Sleeps for code that knows nothing of fibers, and so cannot learn that it is cancelled.
 //!
 //! A cancellation or the deadline of a scope ends one such sleep early, so that the fiber reaches
 //! a call that can fail. Later sleeps take their time: otherwise a loop that polls between sleeps

@@ -9,8 +9,8 @@
 //! An edge that finds no waiter is remembered: the next wait returns at once and the caller tries
 //! again. So the order of "try", "wait" and "edge" does not matter.
 //!
-//! - [`table`] has the process-wide generations that tell a reused descriptor number from the
-//!   closed one.
+//! - [`table`] has the process-wide generations that distinguish a reused descriptor number from
+//!   the closed one.
 //! - [`poller`] is the worker's epoll instance, and [`source`] the worker's state of each
 //!   descriptor.
 //! - [`socket_buffer`] knows which receives need not be tried. [`blocking_mode`] caches whether and

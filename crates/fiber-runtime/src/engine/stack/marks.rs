@@ -16,7 +16,7 @@ use super::{FiberStack, cache};
 use crate::engine::fiber::header::Header;
 use crate::spin::Spin;
 
-/// The most names that are told apart. The fibers of further names share one row.
+/// The most names that are distinguished. The fibers of further names share one row.
 const MAX_NAMES: usize = 1024;
 /// The name of the row for further names, and that of the row for fibers without a name.
 const OTHERS: &str = "(others)";

@@ -96,7 +96,7 @@ pub(crate) unsafe fn waitid(
 
 /// Waits until one child, or any child, changes its state. `news` checks that without blocking.
 fn wait_for(pid: Option<u32>, mut news: impl FnMut() -> Option<Result<usize, Stop>>) -> Result<usize, Stop> {
-    /// The pidfd of a child. Dropping it tells the reactor that the descriptor is closed.
+    /// The pidfd of a child. Its drop notifies the reactor that the descriptor is closed.
     struct Notifier(OwnedFd);
 
     impl Drop for Notifier {

@@ -29,7 +29,7 @@ use crate::engine::fiber::header::Header;
 const OTHERS_SHARE: u64 = 256;
 /// How many new fibers start before a fiber that has yielded, at most.
 const MAX_STARTS_FIRST: usize = 64;
-/// The number of levels that are told apart. All deeper fibers share the last level.
+/// The number of levels that are distinguished. All deeper fibers share the last level.
 const LEVELS: usize = 64;
 
 /// The depth of a fiber in the tree of spawns, limited to the last level.
