@@ -35,8 +35,8 @@ pub fn archive(data: &[u8]) {
 }
 
 /// The first byte says how the rest is cut, and the requests must not depend on that. From 128
-/// on, that byte also chooses tiny limits for the node. Two clients take turns to send the requests.
-/// The node then still answers a third one.
+/// on, that byte also chooses tiny limits for the node. Two clients take turns to send the
+/// requests. The node then still answers a third one.
 pub fn redis(data: &[u8]) {
     redis_statistics(data);
 }

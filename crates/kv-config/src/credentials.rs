@@ -20,7 +20,8 @@ impl Settings {
         !self.cluster_secret.reveal().is_empty() || self.cluster_secret_file.is_some()
     }
 
-    /// The file in which the nodes of one machine keep a secret, if the configuration requires none.
+    /// The file in which the nodes of one machine keep a secret, if the configuration requires
+    /// none.
     pub fn machine_secret_file(&self) -> PathBuf {
         self.data.join("cluster-secret")
     }

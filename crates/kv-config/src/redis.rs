@@ -21,7 +21,7 @@ pub enum Action {
     /// The setting is refused unless a node meets its value anyway. The text describes those values
     /// for the manual. The function gets a value in lower case, and returns whether it is met.
     RefuseUnless(&'static str, fn(&str) -> bool),
-    /// The same as `RefuseUnless` with `tls-port`. Without that port, Redis ignores the setting, too.
+    /// Acts as `RefuseUnless` with `tls-port`. Without that port, Redis ignores the setting, too.
     RefuseWithTls(&'static str, fn(&str) -> bool),
 }
 
@@ -69,7 +69,7 @@ const ROWS: &[(&str, Action, &str)] = &[
     ("tls-key-file", Translate, "Use `tls_key=FILE`."),
     ("tls-client-cert-file tls-client-key-*", Ignore, "Remove it: nodes use `tls_cert=FILE` as a client certificate, too."),
     ("tls-key-file-pass", RefuseWithTls("it is empty", str::is_empty),
-        "Remove it, and decrypt the key: `openssl pkey -in KEY -out NEW`."),
+        "Remove it, and decrypt the key with the `pkey` command of OpenSSL."),
     ("tls-ca-cert-file tls-ca-cert-dir", Translate, "Use `tls_ca=FILE`, one file with all CA certificates."),
     ("tls-auth-clients", Translate, "Use `tls_clients=all` for mutual TLS with Redis clients."),
     ("tls-auth-clients-user", RefuseWithTls("it is `off`", |value| matches!(value, "off" | "")),

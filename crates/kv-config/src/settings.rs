@@ -66,7 +66,8 @@ macro_rules! settings {
             pub zones: BTreeMap<u64, String>,
             /// The nodes that have `nodeNwitness=on`.
             pub witnesses: BTreeSet<u64>,
-            /// Whether the configuration sets `protected_mode`, instead of leaving it at its default.
+            /// Whether the configuration sets `protected_mode`, instead of leaving it at its
+            /// default.
             pub names_protected_mode: bool,
             /// Whether `max_memory` was left out, and follows the memory limit of the container.
             pub derives_max_memory: bool,

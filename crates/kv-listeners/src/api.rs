@@ -61,8 +61,8 @@ pub trait Administer {
     /// them. `None` if they have made none.
     fn users(&self) -> Option<Bytes>;
 
-    /// Whether [`Administer::users`] has every change that was acknowledged before the node started,
-    /// or last lost touch with its leader.
+    /// Whether [`Administer::users`] has every change that was acknowledged before the node
+    /// started, or last lost touch with its leader.
     fn knows_users(&self) -> bool;
 
     /// Whether requests are sent on to the leader. If not, clients are sent there.

@@ -14,6 +14,7 @@ pub mod auth;
 pub mod changes;
 pub mod drift;
 pub mod error;
+pub mod for_redis;
 pub mod forward;
 pub mod group;
 pub mod members;

@@ -13,8 +13,8 @@ use crate::keyspace::WriteBatch;
 use crate::keyspace::sessions::{self, Admission};
 use crate::redis::{self, Route};
 
-/// The outcome that a session stores for a write whose slot is in another shard. No write that could
-/// be decoded has this outcome otherwise.
+/// The outcome that a session stores for a write whose slot is in another shard. No write that
+/// could be decoded has this outcome otherwise.
 const NOT_MY_SLOT: Outcome = Outcome::Failed(CommandError::Malformed);
 
 /// The answer of a shard to a read. A node that knows the slot map sends commands of Redis instead

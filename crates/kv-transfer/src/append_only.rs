@@ -14,6 +14,7 @@ use std::fs::File;
 use std::io::{BufReader, BufWriter};
 use std::path::{Path, PathBuf};
 
+use kv_node::for_redis::write_replayed;
 use kv_node::storage::append_only::AppendOnly;
 use kv_process::runtime::date::CLOCK;
 use kv_store::machine::{Replay, ReplayError, Tail};
@@ -139,7 +140,10 @@ pub fn replay(files: Files, rules: Rules, out: &File) -> Result<Vec<String>, Loa
         }
         warnings.push(format!("left out: {others}"));
     }
-    let written = replay.write(BufWriter::with_capacity(BUFFER_BYTES, out));
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
+    let written = write_replayed(&replay.state(), &mut out, replay.is_shard())
+        .and_then(|()| std::io::Write::flush(&mut out));
+    drop((out, replay));
     written.map_err(|error| format!("cannot write the keys to a temporary file: {error}"))?;
     kv_alloc::release();
     Ok(warnings)

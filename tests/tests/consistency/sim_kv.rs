@@ -2,9 +2,9 @@
 //! snapshot and restart.
 //!
 //! Clients number their writes and send the same write again, to other nodes and sometimes twice at
-//! once, until they know its outcome. A leader executes a write, and logs its effects. The tests check the five properties of the paper, equal
-//! states for equal logs, the linearizability of the whole history, and that every write was
-//! applied exactly once.
+//! once, until they know its outcome. A leader executes a write, and logs its effects. The tests
+//! check the five properties of the paper, equal states for equal logs, the linearizability of the
+//! whole history, and that every write was applied exactly once.
 //!
 //! `MOON_SEED=n` runs that seed alone, `MOON_SEEDS=n` runs `n` seeds, and `MOON_LONG=1` ten times
 //! the usual number.

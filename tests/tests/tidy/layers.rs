@@ -83,7 +83,7 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
     (
         "kv-node",
         &[
-            &["error", "group", "traces"],
+            &["error", "for_redis", "group", "traces"],
             &["members"],
             &["peers", "storage"],
             &["forward", "verdict"],

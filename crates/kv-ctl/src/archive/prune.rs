@@ -31,7 +31,8 @@ const MAX_SILENCE_MS: u64 = 60_000;
 
 #[derive(Args)]
 pub(crate) struct Prune {
-    /// The archive: s3://BUCKET/PREFIX or a directory [default: `archive` of the configuration file]
+    /// The archive: s3://BUCKET/PREFIX or a directory [default: `archive` of the configuration
+    /// file]
     url: Option<PathBuf>,
     /// Keep the moments of this time, such as 12h or 2d. The newest base always stays [default:
     /// `archive_retention` of the configuration file]

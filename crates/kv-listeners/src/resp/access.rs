@@ -28,8 +28,8 @@ use kv_store::redis::{self, AsWords};
 use super::config::Timeouts;
 use super::decode::Limits;
 use super::denials::Denials;
+use super::error_line::ErrorLine;
 use super::pipeline::Pipeline;
-use super::reply::ErrorLine;
 use crate::api::NodeApi;
 
 /// What the client of another machine gets in protected mode. Redis' error begins in the same

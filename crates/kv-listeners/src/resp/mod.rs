@@ -75,6 +75,7 @@ mod statistics;
 mod settings;
 
 pub mod encode;
+mod error_line;
 pub mod lifecycle;
 pub mod rdb_file;
 

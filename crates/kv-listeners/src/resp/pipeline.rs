@@ -17,7 +17,7 @@ use fiber_runtime::time;
 use kv_protocol::command::{Error, Refusal};
 
 use super::config::Timeouts;
-use super::reply::ErrorLine;
+use super::error_line::ErrorLine;
 
 /// The silence that ends a long pipeline.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
@@ -36,12 +36,12 @@ pub(super) enum Pipeline {
     Waiting {
         deadline: Instant,
     },
-    Failed(Failure),
+    Failed(FailedPipeline),
 }
 
 /// The state of a pipeline whose rest is refused.
 #[derive(Debug)]
-pub(super) struct Failure {
+pub(super) struct FailedPipeline {
     /// What each request that needs the cluster gets at once.
     error: Error,
     pub(super) since: Instant,
@@ -171,7 +171,7 @@ impl Pipeline {
         if self.failure().is_none() {
             tracing::debug!(target: "kvserver::resp::pipeline", "the rest of a pipeline is refused");
             let since = time::now();
-            *self = Pipeline::Failed(Failure {
+            *self = Pipeline::Failed(FailedPipeline {
                 error,
                 since,
                 is_abandoned: false,

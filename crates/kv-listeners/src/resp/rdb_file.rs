@@ -29,6 +29,7 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::{FiberBuilder, offload, time};
 use kv_config::Config;
 use kv_config::redis_values::SavePoints;
+use kv_node::for_redis::write_snapshot;
 use kv_node::forward::barrier::ReadBarrier;
 use kv_node::group::Group;
 use kv_node::storage::append_only::AppendOnly;
@@ -38,7 +39,6 @@ use kv_process::durable::NewFile;
 use kv_process::runtime::date::unix_time;
 use kv_process::runtime::spawn_for;
 use kv_store::keyspace::Pin;
-use kv_store::replication::write_snapshot;
 use kv_values::rdb::{Report, Target};
 
 use crate::resp::lifecycle::Lifecycle;

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Notify;
 use fiber_runtime::{random, time, yield_now};
+use kv_node::for_redis::{Commands, write_for_replica, write_round, write_snapshot};
 use kv_node::shards::Port;
 use kv_process::net::stream::Stream;
 use kv_protocol::slots::Slots;
@@ -24,7 +25,6 @@ use kv_protocol::source::{FAILBACK_CHANNEL, Phase, Source, Step};
 use kv_store::keyspace::Pin;
 use kv_store::keyspace::capture::{Listener, MAX_REPLICAS};
 use kv_store::redis::parse_integer;
-use kv_store::replication::{Commands, write_for_replica, write_round, write_snapshot};
 
 use super::access::Login;
 use super::client::Client;

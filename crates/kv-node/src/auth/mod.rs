@@ -11,6 +11,7 @@ pub mod certificates;
 pub mod credentials;
 mod lockout;
 pub mod machine_secret;
+pub mod rights;
 mod strangers;
 mod upkeep;
 pub mod users;

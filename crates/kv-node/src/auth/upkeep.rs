@@ -1,4 +1,4 @@
-//! Applies a changed password of the configuration, and tells the other nodes of the machine
+//! Applies a changed password of the configuration, and reports to the other nodes of the machine
 //! whether `default` needs a password.
 //!
 //! `default` has the password of the configuration until `ACL SETUSER` changes its passwords. The
@@ -109,7 +109,7 @@ impl Auth {
         Ok(())
     }
 
-    /// Tells the other nodes of this machine whether `default` needs a password among `users`.
+    /// Reports to the other nodes of this machine whether `default` needs a password among `users`.
     pub fn note_users(&self, users: &Directory) {
         let needs_password = !users.default_user().is_open();
         let outdated = self.of_machine.as_ref().filter(|it| it.is_marked() != needs_password);

@@ -53,8 +53,8 @@ pub(crate) fn decide(error: &Error, retry: Retry, may_wait: bool) -> Decision {
 }
 
 /// Returns the errors for the operations of a call that the leader has not answered, and that are
-/// known to have had no effect. `is_suspect` says for each of them whether it has a script that must
-/// not be sent again.
+/// known to have had no effect. `is_suspect` says for each of them whether it has a script that
+/// must not be sent again.
 ///
 /// Without such a script there are no errors, and the operations are sent again. Otherwise each of
 /// these scripts gets an unknown outcome, because client libraries retry a refusal by themselves.

@@ -1,8 +1,8 @@
 //! `ScriptRecords` decides whether a script may go to the next leader after its leader was lost.
 //!
-//! The script may be what has crashed that leader. If it has succeeded before, that is unlikely, and
-//! it is sent once more. A script that was in flight at two lost leaders of a shard, with no answer
-//! between, is not: otherwise a client that retries could crash one leader after the other.
+//! The script may be what has crashed that leader. If it has succeeded before, that is unlikely,
+//! and it is sent once more. A script that was in flight at two lost leaders of a shard, with no
+//! answer between, is not: otherwise a client that retries could crash one leader after the other.
 
 use std::collections::BTreeMap;
 
@@ -108,8 +108,8 @@ impl ScriptRecords {
         }
     }
 
-    /// Notes that `leader` was lost with a program in flight, and returns whether all Lua code of the
-    /// program may be sent again. A second call for the same loss changes nothing.
+    /// Notes that `leader` was lost with a program in flight, and returns whether all Lua code of
+    /// the program may be sent again. A second call for the same loss changes nothing.
     #[cold]
     pub(super) fn note_loss(&self, group: &Group, program: &Program, leader: Callee) -> bool {
         let is_earlier_leader = |other: &Callee| match (*other, leader) {

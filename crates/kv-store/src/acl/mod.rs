@@ -14,8 +14,6 @@
 
 mod catalog;
 
-pub mod clerks;
-
 mod databases;
 
 mod denied;
@@ -25,9 +23,6 @@ pub mod record;
 mod sight;
 
 mod user;
-
-#[cfg(test)]
-mod properties;
 
 #[cfg(test)]
 mod tests;

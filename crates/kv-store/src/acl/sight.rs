@@ -76,8 +76,8 @@ impl<'a> Sight<'a> {
         self.databases.get(usize::from(database)) == Some(&Visibility::Listed)
     }
 
-    /// Checks a command that does nothing but show names. An empty reply would tell the client
-    /// that there are none.
+    /// Checks a command that does nothing but show names. An empty reply would make the client
+    /// believe that there are none.
     ///
     /// # Errors
     /// The reason, if the user may list no database.
@@ -90,7 +90,7 @@ impl<'a> Sight<'a> {
 
     /// Whether the user may be shown all keys of a database that begin with `prefix`, with the
     /// values that `command` returns.
-    pub(super) fn shows_all(&self, database: u8, prefix: &[u8], command: &str) -> bool {
+    pub fn shows_all(&self, database: u8, prefix: &[u8], command: &str) -> bool {
         self.lists(database) && self.user.reads_all(database, prefix, command)
     }
 

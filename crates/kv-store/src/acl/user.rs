@@ -151,7 +151,7 @@ impl User {
     }
 
     /// The user `default` until it is changed. Its password is that of the conf file.
-    pub(super) fn initial(conf: Option<&str>) -> User {
+    pub fn initial(conf: Option<&str>) -> User {
         let mut rights = Selector::new();
         for rule in ["~*", "&*", "+@all"] {
             rights.apply(rule.as_bytes(), Origin::Log).expect("the rule is one of Redis");
@@ -268,7 +268,7 @@ impl User {
 
     /// Whether a client that knows a password with this hash may log in. The time does not reveal
     /// how much of a hash is right.
-    pub(super) fn admits(&self, hash: &str) -> bool {
+    pub fn admits(&self, hash: &str) -> bool {
         let is_known = self
             .passwords
             .iter()
@@ -306,7 +306,7 @@ impl User {
 
     /// Whether the user may run every command on every key of every database. Its channels may be
     /// restricted.
-    pub(super) fn has_all_data(&self) -> bool {
+    pub fn has_all_data(&self) -> bool {
         self.rights.has_all_data()
     }
 
@@ -351,7 +351,7 @@ impl User {
     }
 
     /// Whether a client of the user can get into a database. Each connection begins in database 0.
-    pub(super) fn may_select(&self, database: u8) -> bool {
+    pub fn may_select(&self, database: u8) -> bool {
         database == 0
             || self.is_free()
             || self.check_rights(0, &&["select", &database.to_string()][..]).is_ok()

@@ -36,7 +36,7 @@ pub struct Changed {
     /// for all that gives a key another value.
     pub effects: Vec<Effect>,
     /// The flushes and swaps, in order. Only for a replica.
-    pub(crate) databases: Vec<Effect>,
+    pub databases: Vec<Effect>,
     edit_bytes: usize,
     key_bytes: usize,
     /// The keys with their databases, and whether their last effect is such a `Remove`. For a

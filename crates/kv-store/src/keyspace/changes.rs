@@ -67,14 +67,16 @@ const MAX_EPOCHS: usize = 1024;
 /// Most large values that watches send at a time: each is a copy. Further ones wait.
 const MAX_LARGE_PARTS: usize = 8;
 
-/// One change. Its key stands in [`ChangeChunk::packed`] from `start` on, and its value behind the key.
+/// One change. Its key stands in [`ChangeChunk::packed`] from `start` on, and its value behind the
+/// key.
 #[derive(Debug)]
 struct Record {
     revision: u64,
     deadline: u64,
     start: u32,
     key_bytes: u32,
-    /// The length of the value. For [`Kind::SetLarge`], the value's index in [`ChangeChunk::large`].
+    /// The length of the value. For [`Kind::SetLarge`], the value's index in
+    /// [`ChangeChunk::large`].
     value_bytes: u32,
     kind: Kind,
     database: u8,

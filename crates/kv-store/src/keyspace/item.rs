@@ -41,7 +41,7 @@ impl Item {
     }
 
     /// Whether something is left of it at a time.
-    pub(crate) fn lasts(&self, time: u64) -> bool {
+    pub fn lasts(&self, time: u64) -> bool {
         let is_emptied = |hash: &Collection| {
             (1..=time).contains(&hash.next_expiry()) && hash.count_expired(time) == hash.len()
         };

@@ -163,7 +163,7 @@ impl<'a> HeldValue<'a> {
     }
 
     /// See [`Item::lasts`].
-    pub(crate) fn lasts(&self, time: u64) -> bool {
+    pub fn lasts(&self, time: u64) -> bool {
         !(1..=time).contains(&self.due()) || self.datum().item.lasts(time)
     }
 

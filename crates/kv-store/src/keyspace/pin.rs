@@ -71,7 +71,7 @@ impl Pin {
     }
 
     /// What a key holds at this revision, even if it has expired and is not removed yet.
-    pub(crate) fn stored(&self, database: u8, key: &[u8]) -> Option<Item> {
+    pub fn stored(&self, database: u8, key: &[u8]) -> Option<Item> {
         self.contents.database(database).get(key, self.revision).map(|(_, datum)| datum.item)
     }
 
@@ -175,12 +175,7 @@ impl Pin {
     /// Returns about `bytes` of a database's keys from the hash `from` on, with their revisions and
     /// items. This needs no order of all keys. The result is sorted. Also returns the hash to go on
     /// from; `None` at the end.
-    pub(crate) fn data_from(
-        &self,
-        database: u8,
-        from: u64,
-        bytes: usize,
-    ) -> (Vec<(Bytes, u64, Item)>, Option<u64>) {
+    pub fn data_from(&self, database: u8, from: u64, bytes: usize) -> (Vec<(Bytes, u64, Item)>, Option<u64>) {
         let mut found = Vec::new();
         let gathered = Cell::new(0);
         let next = self.contents.database(database).visit_from(

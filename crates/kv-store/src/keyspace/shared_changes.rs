@@ -21,7 +21,8 @@ pub(crate) struct SharedChanges(Spin<Journal>);
 #[derive(Debug, Default)]
 struct Journal {
     checksum: u64,
-    /// The keys that each publication has changed, with the checksum before it. The oldest is first.
+    /// The keys that each publication has changed, with the checksum before it. The oldest is
+    /// first.
     steps: VecDeque<(u64, Vec<Bytes>)>,
 }
 

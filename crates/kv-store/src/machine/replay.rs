@@ -1,11 +1,11 @@
-//! `Replay`: turns append-only files into one RDB file, in a state machine of its own.
+//! `Replay`: applies append-only files in a state machine of its own.
 //!
 //! The files set TTLs that have long passed, and renew them later. So nothing may expire before
 //! their end: the machine follows them as a [source](kv_protocol::source), and its time stands
 //! still in 1970. As in Redis, a relative TTL counts from the present.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, Seek, SeekFrom, Write};
+use std::io::{self, BufRead, Seek, SeekFrom};
 
 use bytes::Bytes;
 use kv_protocol::command::Outcome;
@@ -16,11 +16,10 @@ use raft_core::core::EntryId;
 
 use super::KvMachine;
 use super::entries::alone;
-use crate::keyspace::{Bounds, Pending, SubscriberCounts, WriteBatch};
+use crate::keyspace::{Bounds, Pending, Pin, SubscriberCounts, WriteBatch};
 use crate::redis::renames::Renames;
 use crate::redis::replay::Applier;
 use crate::replication::append_only::{AofError, CommandReader};
-use crate::replication::write_replayed;
 
 /// The time of the machine, in milliseconds since 1970.
 const FROZEN_MS: u64 = 1;
@@ -131,13 +130,14 @@ impl Replay {
         sums
     }
 
-    /// Writes the functions and the keys, also those that have expired.
-    ///
-    /// # Errors
-    /// Those of `out`.
-    pub fn write(self, mut out: impl Write) -> io::Result<()> {
-        write_replayed(&self.machine.store.view().pin(), &mut out, self.applier.has_slots)?;
-        out.flush()
+    /// Returns the functions and the keys, also those that have expired.
+    pub fn state(&self) -> Pin {
+        self.machine.store.view().pin()
+    }
+
+    /// Whether the files are those of one master of a Redis Cluster.
+    pub fn is_shard(&self) -> bool {
+        self.applier.has_slots
     }
 
     /// Returns the length of the preamble.

@@ -20,7 +20,8 @@ use super::monitor::Monitors;
 use super::renames::Renames;
 use super::{CrossSlotEffect, Reach, Result, Spec, WriteBatch};
 
-/// Checks whether a user may execute a command in a database. The error is the one that a script gets.
+/// Checks whether a user may execute a command in a database. The error is the one that a script
+/// gets.
 pub(crate) type Permit = Box<dyn Fn(u8, &[&[u8]]) -> std::result::Result<(), String>>;
 
 /// Returns the [`Permit`] of a user, by the users that a write batch has.

@@ -316,7 +316,7 @@ fn checksum(batch: &WriteBatch<'_>, _: Words<'_>) -> Result {
 }
 
 /// Returns what `SHARDDIFF` would return for a copy with a checksum, or null if only a comparison
-/// of all keys can tell.
+/// of all keys can find the changes.
 fn changes_since(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let revision = shared_revision(batch)?;
     let Some(keys) = batch.shared_changes().since(words.integer(1)?.cast_unsigned()) else {
@@ -362,8 +362,8 @@ fn difference(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(Reply::Array(vec![Reply::Integer(revision as i64), Reply::Bulk(effects.into()), flag(is_all)]))
 }
 
-/// Applies the effects of `SHARDDIFF` or `SHARDSINCE` if the copy is still the one that they were made for. Returns whether it
-/// is.
+/// Applies the effects of `SHARDDIFF` or `SHARDSINCE` if the copy is still the one that they were
+/// made for. Returns whether it is.
 fn copy(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     batch.allow_effects();
     let own = ownership(batch)?;

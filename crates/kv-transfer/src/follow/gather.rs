@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
+use kv_node::for_redis::{COMMANDS, FIELD_TTL_COMMAND};
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::source::{Link, Monitoring, Phase, Source, WayBackStep};
-use kv_store::replication::{COMMANDS, FIELD_TTL_COMMAND};
 
 use super::history::History;
 use super::origin::Origin;

@@ -7,8 +7,8 @@
 
 use std::fmt;
 
+use kv_node::for_redis::FIELD_TTL_COMMAND;
 use kv_protocol::source::Link;
-use kv_store::replication::FIELD_TTL_COMMAND;
 use serde::Serialize;
 
 use super::history::{History, SHORT_BACKLOG};

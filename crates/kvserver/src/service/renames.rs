@@ -1,7 +1,7 @@
 //! Applies `rename_commands` to the callers of the peer port.
 
 use fiber_rpc::{CallContext, Status};
-use kv_store::acl::clerks::Rights;
+use kv_node::auth::rights::Rights;
 use kv_store::redis::renames::Renames;
 
 use super::gate;

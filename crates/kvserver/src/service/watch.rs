@@ -16,12 +16,12 @@ use std::time::Duration;
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::{time, with_timeout, yield_now};
+use kv_node::auth::rights::Rights;
 use kv_protocol::command::change::Scope;
 use kv_protocol::slots::{FIRST_SHARD, SHARD_BIT, ShardId, Slots};
 use kv_protocol::wire::proto::{KeyChange, WatchPart, WatchRequest};
 use kv_protocol::wire::shards::{AFTER_MOVE, SHARD};
 use kv_protocol::wire::{SIGN_OF_LIFE, epoch_change, tag};
-use kv_store::acl::clerks::Rights;
 use kv_store::keyspace::{Compacted, WatchCursor};
 use raft_core::replica::Replica;
 

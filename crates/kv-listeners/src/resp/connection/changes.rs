@@ -14,9 +14,9 @@ use kv_values::budget::Part;
 use super::wait::Reader;
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
+use crate::resp::error_line::ErrorLine;
 use crate::resp::local::{self, changes::Reading};
 use crate::resp::push::blocked::{Blocked, End, Mailbox};
-use crate::resp::reply::ErrorLine;
 
 /// About the memory of a reader that waits: the used part of its second stack, and its cursor.
 const WAITING_BYTES: usize = 16 << 10;

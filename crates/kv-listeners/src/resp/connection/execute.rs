@@ -20,8 +20,9 @@ use super::planner::Next;
 use super::subscribe::shares_barrier;
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::{Arguments, RequestBatch};
+use crate::resp::error_line::ErrorLine;
 use crate::resp::local;
-use crate::resp::reply::{Answer, ErrorLine};
+use crate::resp::reply::Answer;
 
 /// The approximate size of the replies that the node is asked for at a time; the rest of the batch
 /// is executed when these are on their way.

@@ -14,8 +14,8 @@ use kv_store::redis::{self, Local, Run, Spec};
 
 use super::{BATCH_BYTES, ClientConnection, MIN_READ};
 use crate::resp::decode::{Arguments, RequestBatch};
+use crate::resp::error_line::ErrorLine;
 use crate::resp::pipeline::{PAUSE, Pipeline};
-use crate::resp::reply::ErrorLine;
 use crate::resp::{backlog, local};
 
 const ABANDONED: ErrorLine =
@@ -114,8 +114,8 @@ impl ClientConnection<'_> {
         self.session.pipeline.failure().is_some() || self.outage.is_some() || self.has_refused_answer()
     }
 
-    /// Whether one of the replies so far is a refusal by the node. Input that never pauses counts as
-    /// one pipeline only for the timeout of a request.
+    /// Whether one of the replies so far is a refusal by the node. Input that never pauses counts
+    /// as one pipeline only for the timeout of a request.
     #[inline]
     pub(super) fn has_refused_answer(&self) -> bool {
         self.resend.has_refusal(|| self.server.timeouts.request())

@@ -4,8 +4,8 @@ use kv_store::redis::{Local, Run, Spec};
 
 use super::ClientConnection;
 use crate::resp::decode::Arguments;
+use crate::resp::error_line::ErrorLine;
 use crate::resp::ports::PortKind;
-use crate::resp::reply::ErrorLine;
 use crate::resp::{drain, local};
 
 /// The words of a standalone Redis. Libraries look for them.

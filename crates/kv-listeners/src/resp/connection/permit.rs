@@ -13,8 +13,8 @@ use kv_store::redis::{self, Acl, Client, Cluster, Config, Local, Run, Spec};
 
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
+use crate::resp::error_line::ErrorLine;
 use crate::resp::ports::PortKind;
-use crate::resp::reply::ErrorLine;
 use crate::resp::settings::Setting;
 use crate::resp::{access, local};
 

@@ -23,8 +23,9 @@ use super::ClientConnection;
 use super::failure::changes_standing;
 use super::plan::{Planned, Series, Step};
 use crate::resp::decode::{Arguments, RequestBatch};
+use crate::resp::error_line::ErrorLine;
 use crate::resp::local::{self, Context, Replies, Taken};
-use crate::resp::reply::{ErrorLine, Part, Transaction};
+use crate::resp::reply::{Part, Transaction};
 
 /// What the requests of a series have in common.
 #[derive(Clone, Copy)]

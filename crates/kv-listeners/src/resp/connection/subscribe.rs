@@ -16,8 +16,8 @@ use kv_store::redis::{self, Local, Run, Spec};
 
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
+use crate::resp::error_line::ErrorLine;
 use crate::resp::push::subscriptions::Entry;
-use crate::resp::reply::ErrorLine;
 
 /// The last entry of each shard before a series, or the error for its subscriptions.
 pub(super) type Barrier = Result<Arc<[Entry]>, ErrorLine>;

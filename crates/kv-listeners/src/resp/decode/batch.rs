@@ -39,7 +39,8 @@ impl RequestBatch {
         self.requests.is_empty()
     }
 
-    /// The requests, first to last. One that was not kept has no words: `RequestBatch::refusal` says why.
+    /// The requests, first to last. One that was not kept has no words: `RequestBatch::refusal`
+    /// says why.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = Arguments<'_>> {
         (0..self.len()).map(|index| self.request(index))
     }

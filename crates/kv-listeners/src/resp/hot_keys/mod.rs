@@ -89,8 +89,8 @@ pub(super) enum Metric {
 }
 
 impl Report {
-    /// Adds the keys that `sight` shows to `totals`. A key of an unknown database must be visible in
-    /// all of them.
+    /// Adds the keys that `sight` shows to `totals`. A key of an unknown database must be visible
+    /// in all of them.
     pub(super) fn add_visible(&self, metric: Metric, sight: &Sight<'_>, totals: &mut BTreeMap<Vec<u8>, u64>) {
         let keys = [&self.by_requests, &self.by_bytes][metric as usize];
         for (index, (key, total)) in keys.iter().enumerate() {

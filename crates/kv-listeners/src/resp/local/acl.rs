@@ -19,7 +19,7 @@ use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
 use crate::resp::denials::Entry;
 use crate::resp::encode::Output;
-use crate::resp::reply::ErrorLine;
+use crate::resp::error_line::ErrorLine;
 use crate::resp::settings::Setting;
 use crate::resp::state::ServerState;
 

@@ -12,7 +12,7 @@ use kv_store::keyspace::{Happening, Listing};
 use super::{Context, integer, lower};
 use crate::resp::decode::Arguments;
 use crate::resp::encode::Output;
-use crate::resp::reply::ErrorLine;
+use crate::resp::error_line::ErrorLine;
 use crate::resp::state::ServerState;
 
 /// The changes in a reply, unless the client says otherwise.

@@ -17,7 +17,7 @@ use crate::resp::access::{Login, NOT_READY, Rejection};
 use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::Version;
-use crate::resp::reply::ErrorLine;
+use crate::resp::error_line::ErrorLine;
 
 /// Longest name a connection can be given.
 const NAME_BYTES: usize = 256;

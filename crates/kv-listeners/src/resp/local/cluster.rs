@@ -18,8 +18,8 @@ use super::layout::{Endpoint, Layout, name_in};
 use crate::listener::Connection;
 use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
+use crate::resp::error_line::ErrorLine;
 use crate::resp::push::request::FROZEN_PAUSE;
-use crate::resp::reply::ErrorLine;
 use crate::resp::state::ServerState;
 
 pub(super) const NO_SLOT_MAP: ErrorLine =

@@ -16,7 +16,7 @@ use kv_store::redis::{Config, wrong_arguments};
 
 use super::{Context, integer, lower};
 use crate::resp::decode::Arguments;
-use crate::resp::reply::ErrorLine;
+use crate::resp::error_line::ErrorLine;
 use crate::resp::state::ServerState;
 
 const MEMORY: &str = "maxmemory";

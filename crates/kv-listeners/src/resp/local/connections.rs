@@ -20,10 +20,10 @@ use crate::listener::Connection;
 use crate::resp::client::{Client, Shown};
 use crate::resp::client_ids;
 use crate::resp::decode::Arguments;
+use crate::resp::error_line::ErrorLine;
 use crate::resp::other_nodes::{OtherNode, Silence};
 use crate::resp::push::blocked::End;
 use crate::resp::push::redirects::Receiver;
-use crate::resp::reply::ErrorLine;
 use crate::resp::state::ServerState;
 
 const SYNTAX: &str = "ERR syntax error";

@@ -18,9 +18,9 @@ use super::changes::sight;
 use super::cluster::NO_SLOT_MAP;
 use super::{Context, lower};
 use crate::resp::decode::Arguments;
+use crate::resp::error_line::ErrorLine;
 use crate::resp::hot_keys::{Metric, Plan, Report};
 use crate::resp::other_nodes::Silence;
-use crate::resp::reply::ErrorLine;
 use crate::resp::state::ServerState;
 
 /// The name of the question to other nodes. An [`Order`] follows it.

@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 use super::cluster::NO_SLOT_MAP;
 use super::{Context, integer, lower};
 use crate::resp::decode::Arguments;
+use crate::resp::error_line::ErrorLine;
 use crate::resp::other_nodes::Silence;
-use crate::resp::reply::ErrorLine;
 use crate::resp::state::ServerState;
 
 /// The first word of an [`Order`] for another node.

@@ -1,5 +1,5 @@
-//! `SAVE`, `BGSAVE`, `BGREWRITEAOF`, `LASTSAVE` and `SHUTDOWN`. A backup script copies a file after a
-//! save, so a save that would write none is refused.
+//! `SAVE`, `BGSAVE`, `BGREWRITEAOF`, `LASTSAVE` and `SHUTDOWN`. A backup script copies a file after
+//! a save, so a save that would write none is refused.
 
 use std::sync::atomic::Ordering;
 

@@ -9,8 +9,8 @@ use kv_store::redis::{self, Spec};
 use super::{Context, Session, connections, integer, lower};
 use crate::resp::client::Client;
 use crate::resp::decode::{Arguments, RequestBatch};
+use crate::resp::error_line::ErrorLine;
 use crate::resp::push::tracking::Tracking;
-use crate::resp::reply::ErrorLine;
 use crate::resp::state::ServerState;
 
 /// Most prefixes of one client. Each new one is compared with all others.

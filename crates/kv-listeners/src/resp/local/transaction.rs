@@ -25,7 +25,8 @@ use crate::listener::Connection;
 use crate::resp::client::Client;
 use crate::resp::decode::{Arguments, Kept};
 use crate::resp::encode::Output;
-use crate::resp::reply::{ErrorLine, Part};
+use crate::resp::error_line::ErrorLine;
+use crate::resp::reply::Part;
 use crate::resp::state::ServerState;
 
 /// The code shows client libraries that the transaction had no effect.

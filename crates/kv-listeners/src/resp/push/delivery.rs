@@ -21,7 +21,7 @@ use super::tracking::{KeyChanges, TrackingTable};
 use crate::api::NodeApi;
 use crate::listener::Listener;
 use crate::resp::client::Client;
-use crate::resp::reply::ErrorLine;
+use crate::resp::error_line::ErrorLine;
 
 /// The number of events after which the fiber yields to others of its worker.
 const TURN_EVENTS: usize = 64;

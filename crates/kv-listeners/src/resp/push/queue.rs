@@ -334,7 +334,8 @@ impl PushQueue {
             }
             for (index, block) in blocks.into_iter().enumerate() {
                 let timeout = self.push_queues.config.time_to_send(block.bytes().len());
-                // As in Redis, a subscriber may pause for as long as its backlog is within the limits.
+                // As in Redis, a subscriber may pause for as long as its backlog is within the
+                // limits.
                 stream.set_write_deadline((!is_subscribed).then(|| time::now() + timeout));
                 if stream.write_all(block.bytes()).and_then(|()| stream.flush()).is_err() {
                     self.give_up();

@@ -90,7 +90,8 @@ impl Node {
         (node, faults)
     }
 
-    /// Starts one member of a new cluster of three. It never has a leader, and never knows the users.
+    /// Starts one member of a new cluster of three. It never has a leader, and never knows the
+    /// users.
     pub(crate) fn without_majority(request_timeout: Duration) -> Node {
         let mut node = Node::launch(3, 1, false, "");
         let inner = Arc::clone(node.members[0].node());

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_runtime::net::TcpStream;
 use fiber_runtime::time;
+use kv_node::for_redis::Commands;
 use kv_protocol::source::{Fork, Link, Step, WayBack, WayBackStep};
-use kv_store::replication::Commands;
 
 use super::scenario;
 use crate::cluster::{Cluster, Layout};

@@ -215,7 +215,8 @@ fn with_snapshots() -> Layout {
     Layout { settings: format!("{SECRET} snapshot_log_bytes=64KiB"), ..Layout::default() }
 }
 
-/// Starts a follower that is cut off, and whose snapshot has a password that the cluster has dropped.
+/// Starts a follower that is cut off, and whose snapshot has a password that the cluster has
+/// dropped.
 fn start_with_a_dropped_password(cluster: &Cluster) -> Arc<Machine> {
     let node = cluster.followers(0).remove(0);
     let mut admin = lock(cluster);

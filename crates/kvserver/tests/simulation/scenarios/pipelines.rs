@@ -1,5 +1,5 @@
-//! A refusal fails the rest of its pipeline, so no write lands in another database, or under another
-//! user.
+//! A refusal fails the rest of its pipeline, so no write lands in another database, or under
+//! another user.
 
 use std::time::Duration;
 
@@ -29,8 +29,8 @@ fn codes(client: &mut Client, lines: &str) -> String {
     client.codes(lines)
 }
 
-/// Runs `body` with a client of a healthy shard, which has the key `k`. Shard 0 is down, so the node
-/// refuses [`REFUSED`] at once, and would execute a write.
+/// Runs `body` with a client of a healthy shard, which has the key `k`. Shard 0 is down, so the
+/// node refuses [`REFUSED`] at once, and would execute a write.
 fn without_first_shard(body: impl Fn(&mut Client) + Sync) {
     scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {
         cluster.move_slot("k", 1).unwrap();

@@ -1,5 +1,5 @@
-//! The rights of users. A right is checked when it is used, so what a connection has begun ends with
-//! its right.
+//! The rights of users. A right is checked when it is used, so what a connection has begun ends
+//! with its right.
 
 use std::time::Duration;
 

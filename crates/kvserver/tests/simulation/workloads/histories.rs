@@ -7,8 +7,8 @@
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
+use kv_node::for_redis::Commands;
 use kv_protocol::source::{Fork, Link, Source, Step};
-use kv_store::replication::Commands;
 use kv_transfer::follow::decision::{Facts, History, Stream, decide};
 
 use super::migration::take;

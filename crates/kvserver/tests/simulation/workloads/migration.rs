@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use kv_node::for_redis::Commands;
 use kv_protocol::source::{Link, Source, Step};
-use kv_store::replication::Commands;
 
 use super::session::{Outcome, Session, ask_healthy};
 use crate::client::Value;

@@ -1,5 +1,5 @@
-//! For users with random rules, the peer port and [`Sight`] allow nothing that a Redis client of the
-//! user could not do.
+//! For users with random rules, the peer port and [`Sight`] allow nothing that a Redis client of
+//! the user could not do.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::{Call, Choice, Compare, Program, Read, Request, Test, Watched};
 use kv_protocol::password::Password;
 
-use super::clerks::Rights;
-use super::{DefaultChannels, Directory, User, hash};
-use crate::redis::renames::Renames;
+use super::Rights;
+use kv_store::acl::{DefaultChannels, Directory, User, hash};
+use kv_store::redis::renames::Renames;
 
 const RULES: &str = "+@all +@all +@read +@write -@dangerous +get -get +set +scan -scan +keys -keys +dump \
     +select -select +select|1 +select|2 +acl|list +changes +get|a:1 ~* ~* ~a:* %R~b:* %W~b:* ~a:1 db=0 db=1 \
@@ -31,7 +31,7 @@ fn random_users(random: &mut SplitMix64) -> Directory {
     let change = |users: &Directory, rule: &str| {
         users.change(b"u", &[rule.into()], DefaultChannels::None, Duration::ZERO)
     };
-    let mut users = Directory::read(None, &Password::default(), None).unwrap();
+    let mut users = kv_store::acl::record::parse(None, &Password::default()).unwrap();
     let mut all = vec!["on".to_owned(), ">pw".to_owned()];
     all.extend((0..6).map(|_| pick(random, &rules).to_owned()));
     for _ in 0..random.below(3) {
@@ -129,9 +129,9 @@ fn the_peer_port_and_listings_never_allow_more_than_the_redis_commands() {
 fn a_name_is_shown_by_one_selector_with_its_database_its_pattern_and_a_command_that_reads() {
     let rules =
         ["+scan", "+select", "~public:*", "(+set ~secret:*)", "(db=1 +get %R~one:*)", "(+get %W~drop:*)"];
-    let users = Directory::read(None, &Password::default(), None).unwrap();
+    let users = kv_store::acl::record::parse(None, &Password::default()).unwrap();
     let users = users.change(b"u", &rules.map(Vec::from), DefaultChannels::None, Duration::ZERO).unwrap();
-    let sight = super::Sight::of(users.user(b"u").unwrap(), &Renames::default());
+    let sight = kv_store::acl::Sight::of(users.user(b"u").unwrap(), &Renames::default());
     let shown =
         |database| ["public:a", "secret:a", "one:a", "drop:a"].map(|it| sight.shows(database, it.as_bytes()));
     assert_eq!([shown(0), shown(1)], [[true, false, false, false], [true, false, true, false]]);

@@ -9,11 +9,11 @@ use kv_protocol::command::change::Scope;
 use kv_protocol::command::load::{Content, Entry};
 use kv_protocol::command::{Call, Compare, Condition, Program, Read, Request, Write};
 
-use super::{DEFAULT, Denied, Directory, Sight, User};
-use crate::keyspace::reserved::RESERVED;
-use crate::redis::renames::Renames;
-use crate::redis::spec::{INTERNAL, MISSING};
-use crate::redis::{self, Spec};
+use kv_store::acl::{DEFAULT, Denied, Directory, Sight, User};
+use kv_store::keyspace::reserved::RESERVED;
+use kv_store::redis::renames::Renames;
+use kv_store::redis::spec::{INTERNAL, MISSING};
+use kv_store::redis::{self, Spec};
 
 const UNKNOWN: &str = "unknown command, or wrong number of arguments";
 
@@ -29,7 +29,8 @@ pub struct Rights {
 }
 
 impl Rights {
-    /// Returns the rights of the user with this name and this [hash](super::hash) of its password.
+    /// Returns the rights of the user with this name and this [hash](kv_store::acl::hash) of its
+    /// password.
     pub fn of(users: &Directory, name: &Bytes, password_hash: &str) -> Option<Rights> {
         let user = Arc::clone(users.user(name).filter(|user| user.admits(password_hash))?);
         Some(Rights { name: name.clone(), user, renames: Renames::default(), is_administrator: false })
@@ -274,20 +275,23 @@ fn has_only_reserved_keys(spec: &Spec, words: &[Bytes]) -> bool {
 }
 
 #[cfg(test)]
+mod properties;
+
+#[cfg(test)]
 mod tests {
     use kv_protocol::command::{Choice, Test};
     use kv_protocol::password::Password;
 
     use super::*;
-    use crate::keyspace::{RESERVED_DATABASE, USERS};
+    use kv_store::keyspace::{RESERVED_DATABASE, USERS};
 
     fn rights(rules: &str) -> Rights {
         let rules: Vec<Vec<u8>> = format!("on >pw {rules}").split(' ').map(Vec::from).collect();
-        let users = Directory::read(None, &Password::default(), None)
+        let users = kv_store::acl::record::parse(None, &Password::default())
             .unwrap()
-            .change(b"u", &rules, crate::acl::DefaultChannels::None, std::time::Duration::ZERO)
+            .change(b"u", &rules, kv_store::acl::DefaultChannels::None, std::time::Duration::ZERO)
             .unwrap();
-        Rights::of(&users, &Bytes::from("u"), &super::super::hash(b"pw")).unwrap()
+        Rights::of(&users, &Bytes::from("u"), &kv_store::acl::hash(b"pw")).unwrap()
     }
 
     fn call(line: &'static str) -> Call {

@@ -14,7 +14,7 @@ use kv_values::value::{Collection, Kind, Value};
 
 use super::commands::{Commands, text};
 use super::streams;
-use crate::keyspace::Item;
+use kv_store::keyspace::Item;
 
 /// The length up to which a string is always sent whole.
 const SHORT_BYTES: usize = 256;

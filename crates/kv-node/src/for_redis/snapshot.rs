@@ -9,8 +9,8 @@ use kv_values::rdb::{self, Report, Target, Writer};
 
 use super::commands::Commands;
 use super::values::{self, Key, Postponed};
-use crate::keyspace::reserved::{self, LIBRARY};
-use crate::keyspace::{Item, Pin, is_hidden};
+use kv_store::keyspace::reserved::{self, LIBRARY};
+use kv_store::keyspace::{Item, Pin, is_hidden};
 
 /// Bytes of keys and values that are gathered at a time.
 const PART_BYTES: usize = 256 << 10;
@@ -54,7 +54,7 @@ pub fn write_snapshot(pin: &Pin, out: impl Write, target: Target, has_keys: bool
 
 /// Writes the state that append-only files have made. With `is_shard`, they are those of one master
 /// of a Redis Cluster.
-pub(crate) fn write_replayed(pin: &Pin, out: impl Write, is_shard: bool) -> io::Result<()> {
+pub fn write_replayed(pin: &Pin, out: impl Write, is_shard: bool) -> io::Result<()> {
     let mut writer = Writer::new(out, Target::REDIS_8)?;
     if is_shard {
         writer.mark_as_shard()?;

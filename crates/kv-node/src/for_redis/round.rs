@@ -9,9 +9,9 @@ use kv_protocol::command::effect::Effect;
 
 use super::commands::{Commands, text};
 use super::values::{self, Key};
-use crate::keyspace::capture::Changed;
-use crate::keyspace::reserved::{self, LIBRARY};
-use crate::keyspace::{Pin, is_hidden};
+use kv_store::keyspace::capture::Changed;
+use kv_store::keyspace::reserved::{self, LIBRARY};
+use kv_store::keyspace::{Pin, is_hidden};
 
 /// Writes the round from `old`, which the replica has, to `new`.
 ///
