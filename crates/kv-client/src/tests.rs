@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Server, ServerHandle, Status};
 use fiber_runtime::sim::{Host, Sim};
 use fiber_runtime::sync::Mutex;
@@ -14,8 +15,9 @@ use kv_protocol::command::{
     CommandError, Error, Refusal, Reply, Request, Response, decode_requests, encode_answers,
 };
 use kv_protocol::wire::proto::{
-    ChangeMemberRequest, ExecuteRequest, ExecuteResponse, Kv, KvMembers, KvMembersServer, KvServer,
-    ListMembersRequest, MemberList, StatusRequest, StatusResponse, TransferRequest, TransferResponse,
+    ChangeMemberRequest, ExecuteRequest, ExecuteResponse, Kv, KvMembers, KvMembersServer, KvServer, KvStream,
+    KvStreamServer, ListMembersRequest, MemberList, StatusRequest, StatusResponse, TransferRequest,
+    TransferResponse,
 };
 use kv_store::machine::KvMachine;
 
@@ -92,13 +94,25 @@ impl Kv for Service {
     }
 }
 
+impl KvStream for Service {
+    fn execute(
+        &self,
+        cx: &CallContext,
+        request: ExecuteRequest,
+        replies: TypedOutgoing<ExecuteResponse>,
+    ) -> Result<(), Status> {
+        replies.send(&Kv::execute(self, cx, request)?)
+    }
+}
+
 fn serve(faults: &[Fault], leader: Option<SocketAddr>) -> (Arc<Fake>, ServerHandle) {
     let state =
         State { machine: KvMachine::new(), faults: faults.iter().copied().collect(), writes: Vec::new() };
     let leader = leader.map(|leader| leader.to_string()).unwrap_or_default();
     let fake = Arc::new(Fake { state: Mutex::new(state), leader });
-    let service = KvServer::new(Service(Arc::clone(&fake)));
-    let server = Server::builder().service(service).bind("127.0.0.1:0".parse().unwrap()).unwrap().spawn();
+    let service = || Service(Arc::clone(&fake));
+    let server = Server::builder().service(KvServer::new(service())).service(KvStreamServer::new(service()));
+    let server = server.bind("127.0.0.1:0".parse().unwrap()).unwrap().spawn();
     (fake, server)
 }
 
