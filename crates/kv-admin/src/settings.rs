@@ -47,7 +47,7 @@ impl StoredSettings {
         })
     }
 
-    /// See [`Execute::keep_settings`](kv_listeners::api::Execute::keep_settings).
+    /// See [`kv_listeners::api::Administer::keep_settings`].
     pub fn store_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<(), Error> {
         let call = |&(name, value): &(&str, i64)| {
             let key = reserved::key(reserved::SETTING, name.as_bytes());

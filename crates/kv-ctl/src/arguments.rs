@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
-use kv_config::Config;
+use kv_config::{Config, ConfigError, Settings};
 use kv_protocol::command::ReadMode;
 use kv_protocol::command::program::DATABASES;
 
@@ -474,7 +474,15 @@ impl Cluster {
     /// The conf file, if there is one.
     pub(crate) fn config(&self) -> Result<Option<Config>, CtlError> {
         // The environment is for the nodes.
-        let load = |file: &PathBuf| Config::load(file, [], []).map(|(config, _)| config);
+        let load = |file: &PathBuf| {
+            let (mut config, _) = Config::load(file, [], [])?;
+            // The file that `kvserver cluster` writes into a data directory does not name it.
+            let beside = Settings { data: file.with_file_name(""), ..config.settings.clone() };
+            if beside.machine_secret_file().exists() {
+                config.settings = beside;
+            }
+            Ok::<_, ConfigError>(config)
+        };
         self.cluster_file.as_ref().map(load).transpose().map_err(|error| CtlError::Usage(error.to_string()))
     }
 

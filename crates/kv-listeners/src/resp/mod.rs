@@ -4,7 +4,7 @@
 //! the node as one batch, and sends all replies at once:
 //!
 //! ```text
-//!   socket ──► decode ──► redis::find ──► Execute::run     (one batch) ──► encode ──► socket
+//!   socket ──► decode ──► redis::find ──► NodeApi::run     (one batch) ──► encode ──► socket
 //!                              └─ local commands are answered in their place ─┘
 //! ```
 //!

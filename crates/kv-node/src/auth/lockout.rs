@@ -9,10 +9,15 @@ use kv_process::runtime::at_once;
 use kv_protocol::wire::login::has_secret;
 use kv_store::acl::Directory;
 
+use super::upkeep::has_stored_nopass;
 use super::users::Auth;
 
 /// How long another node may take to prove the secret.
 const PROOF_TIME: Duration = Duration::from_millis(500);
+
+const STORED_NOPASS: &str = "the configuration has a password, which clients now need although ACL SETUSER has \
+    given the user default nopass: give the clients the password and run kvctl unlock, or remove the password from the \
+    configuration";
 
 const ADVICE: &str = "give all nodes the same cluster_secret_file first";
 
@@ -66,6 +71,16 @@ impl Auth {
                  protected_mode=off to admit them, or protected_mode=on to refuse them",
                 ports.join(" and the ")
             ));
+        }
+        // Its clients have needed no password, and the configuration has not changed.
+        let is_unchanged =
+            self.applied_file.is_some() && self.has_conf_password() && !self.has_new_password();
+        if knows
+            && is_unchanged
+            && self.known_users().default_user().follows_conf()
+            && has_stored_nopass(&self.known_users())
+        {
+            return Err(STORED_NOPASS.to_owned());
         }
         if self.configured_secret().is_required() || self.peers_have_secret.load(Ordering::Relaxed) {
             return Ok(());

@@ -13,7 +13,8 @@ use kv_config::Password;
 use kv_process::durable;
 use kv_process::runtime::date::unix_time;
 use kv_process::runtime::spawn_for;
-use kv_store::acl::{Directory, hash, record};
+use kv_protocol::slots::FIRST_SHARD;
+use kv_store::acl::{DEFAULT, Directory, hash, record};
 
 use super::users::Auth;
 use crate::group::RequestOptions;
@@ -29,6 +30,11 @@ pub(super) fn fingerprint(password: &Password) -> String {
     password.reveal().map_or("none".to_owned(), |password| hash(password.as_bytes()))
 }
 
+/// Whether `default` needs the password of the configuration although a command has stored `nopass`.
+pub(super) fn has_stored_nopass(users: &Directory) -> bool {
+    record::is_open(Some(&users.record()), true).unwrap_or(false)
+}
+
 impl Auth {
     pub fn start(self: &Arc<Self>) {
         if !self.group.config.is_witness {
@@ -39,6 +45,7 @@ impl Auth {
     /// Returns when the node stops.
     fn follow_password(&self) {
         let mut marked = None;
+        let mut is_first_look = true;
         while !self.group.is_stopping() {
             if self.applied_password.lock(|it| it.is_none()) {
                 self.read_applied_password();
@@ -48,12 +55,25 @@ impl Auth {
                     tracing::warn!(target: "kvserver::auth", error, "cannot apply the changed password yet");
                 }
                 let users = self.known_users();
+                if std::mem::take(&mut is_first_look) {
+                    self.report_replaced_password(&users);
+                }
                 let is_open = users.default_user().is_open();
                 if marked.replace(is_open) != Some(is_open) {
                     self.note_users(&users);
                 }
             }
             self.group.stop.tick(PERIOD);
+        }
+    }
+
+    fn report_replaced_password(&self, users: &Directory) {
+        let password = self.conf_password();
+        if password.reveal().is_some_and(|it| users.log_in(DEFAULT, it.as_bytes()).is_none()) {
+            tracing::warn!(
+                target: "kvserver::auth",
+                "the user default does not accept the password of the configuration, because ACL SETUSER has changed it"
+            );
         }
     }
 
@@ -95,9 +115,12 @@ impl Auth {
         let password = self.conf_password();
         let deadline = self.group.call_deadline(TIMEOUT);
         let users = self.current_users(deadline).map_err(|error| error.to_string())?;
-        if password.reveal().is_some() && !users.default_user().follows_conf() {
-            let run = |program| {
-                self.dispatcher.execute_first(&[program], RequestOptions::until(deadline)).remove(0)
+        if password.reveal().is_some() && (!users.default_user().follows_conf() || has_stored_nopass(&users))
+        {
+            let options = RequestOptions::until(deadline);
+            let run = |program| match self.group.store.routes() {
+                None => self.dispatcher.execute_first(&[program], options).remove(0),
+                Some(_) => self.dispatcher.execute_in(FIRST_SHARD, &[program], options).remove(0),
             };
             let edit = |users: &Directory| Ok((Some(users.following_conf(unix_time())), ()));
             record::change(run, &password, Some(&users), edit).map_err(|error| error.to_string())?;

@@ -57,8 +57,7 @@ impl Dispatcher {
         })
     }
 
-    /// Executes the first requests or programs of a batch; see
-    /// `Execute::execute`.
+    /// Executes the first requests or programs of a batch in the shard of this node.
     pub fn execute_first<T: Routed>(&self, batch: &[T], options: RequestOptions) -> Vec<Answer<T>> {
         self.execute_at(Destination::Own, batch, options, time::recent())
     }

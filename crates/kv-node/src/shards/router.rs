@@ -71,7 +71,7 @@ impl Backoff {
 
 impl Shards {
     /// Executes the first programs of a batch, at least one: see
-    /// `Execute::run`.
+    /// `NodeApi::run`.
     #[inline]
     pub fn run(&self, batch: &[Program], options: &RequestOptions, port: Port) -> Answers {
         if self.routes().is_some() {

@@ -137,7 +137,7 @@ impl proto::KvWatch for KvService {
                         parts.send(&part(vec![epoch_change(&epoch, cluster)], cursor))?;
                     } else if !Slots::of_scope(&scope).without(&epoch.slots).is_empty() {
                         let reason = "the cluster is sharded, and other shards have keys of this watch: use a \
-                                      client of 0.3.0 or later";
+                                      client of 0.6.0 or later";
                         return Err(Status::invalid_argument(reason));
                     }
                     last_epoch = Some(epoch.index);

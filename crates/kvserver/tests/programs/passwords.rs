@@ -3,6 +3,8 @@
 use super::login::kvctl_at;
 use super::*;
 
+const READY: &str = "HTTP/1.1 200";
+
 /// Two data nodes and a witness on this machine, without a cluster secret.
 struct Nodes {
     fixture: Fixture,
@@ -24,7 +26,7 @@ impl Nodes {
     fn start(&self) -> [Guard; 3] {
         let start = |id: &str| Guard::start(self.fixture.kvserver(&["--id", id]).stderr(Stdio::null()));
         let nodes = ["0", "1", "2"].map(start);
-        self.http.into_iter().for_each(|port| await_readyz(port, "200"));
+        self.http.into_iter().for_each(|port| await_readyz(port, READY));
         nodes
     }
 
@@ -105,7 +107,7 @@ fn a_password_that_would_lock_out_a_peer_is_refused() {
     let _witness = Guard::start(witness.stderr(Stdio::null()));
     let _others =
         ["0", "1"].map(|id| Guard::start(nodes.fixture.kvserver(&["--id", id]).stderr(Stdio::null())));
-    await_readyz(nodes.http[0], "200");
+    await_readyz(nodes.http[0], READY);
     for rule in [">pw", "off"] {
         let reply = redis(nodes.resp[0], &format!("ACL SETUSER default {rule}"));
         assert!(reply.contains(&format!("127.0.0.1:{} has no cluster secret", nodes.rpc[2])), "{reply}");
@@ -136,7 +138,7 @@ fn a_changed_password_replaces_those_of_commands() {
     let has_changed = || [nodes.accept("second"), nodes.accept("own")] == [Some(true), Some(false)];
     wait_until("the new password, without a signal", has_changed);
     // Each node records the password that it has applied before it is ready again.
-    nodes.http.into_iter().for_each(|port| await_readyz(port, "200"));
+    nodes.http.into_iter().for_each(|port| await_readyz(port, READY));
     assert_eq!(redis_with(nodes.resp[0], "second", "ACL SETUSER default >own"), "+OK");
     drop(running);
 
@@ -146,6 +148,33 @@ fn a_changed_password_replaces_those_of_commands() {
     std::fs::write(&file, "").unwrap();
     wait_until("the failure", || http_get(nodes.http[0], "/status").contains("the password cannot be used"));
     assert_eq!(nodes.accept("third"), Some(true));
+}
+
+#[test]
+fn a_node_that_would_lock_out_the_clients_of_a_stored_nopass_is_not_ready() {
+    let (fixture, ports) = Fixture::with_listeners("");
+    let start = || Guard::start(fixture.kvserver(&["--id", "0"]).stderr(Stdio::null()));
+    let node = start();
+    await_readyz(ports.http, READY);
+    assert_eq!(redis(ports.resp, "ACL SETUSER default nopass"), "+OK");
+    drop(node);
+
+    // The previous release does not record its password.
+    let _ = std::fs::remove_file(fixture.data().join("node-0/applied-password"));
+    let conf = fixture.data().join("cluster.conf");
+    std::fs::write(fixture.conf(), std::fs::read_to_string(fixture.conf()).unwrap() + "password=pw\n")
+        .unwrap();
+    std::fs::copy(fixture.conf(), &conf).unwrap();
+    let _node = start();
+    await_readyz(ports.http, "has given the user default nopass");
+    assert!(redis(ports.resp, "GET k").starts_with("-NOAUTH"));
+
+    // kvctl finds the secret beside its configuration file.
+    let kvctl = |line: &str| Command::new(kvctl_path()).arg("-f").arg(&conf).arg(line).output().unwrap();
+    assert!(kvctl("unlock").status.success());
+    await_readyz(ports.http, READY);
+    assert_eq!(redis_with(ports.resp, "pw", "ACL SETUSER default off"), "+OK");
+    assert!(kvctl("unlock").status.success());
 }
 
 #[test]
