@@ -158,7 +158,11 @@ fn open_rpc(
     let members = Arc::clone(&node.members);
     let gate = Gate::new(Arc::clone(&node.requests.auth), node.group.config.is_witness, &node.metrics);
     let mut rpc = Server::builder()
-        .admission(PeerAdmission { gate: gate.clone(), budget: Arc::clone(&node.group.store.budget) })
+        .admission(PeerAdmission {
+            gate: gate.clone(),
+            is_witness: node.group.config.is_witness,
+            budget: Arc::clone(&node.group.store.budget),
+        })
         .interceptor(gate)
         .service(LoginService::new(Arc::clone(&node.requests.auth)))
         .reflection(true)

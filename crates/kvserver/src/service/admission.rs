@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use fiber_rpc::{Admission, CallContext, Code, Reservation, Status};
-use kv_protocol::wire::login;
+use kv_protocol::wire::{ASK_A_DATA_NODE, login};
 use kv_values::budget::{Budget, Part};
 
 use super::gate::{Gate, is_for_users};
@@ -13,6 +13,7 @@ use super::login::{Identity, identity};
 pub(crate) struct PeerAdmission {
     pub(crate) gate: Gate,
     pub(crate) budget: Arc<Budget>,
+    pub(crate) is_witness: bool,
 }
 
 impl Admission for PeerAdmission {
@@ -39,6 +40,10 @@ impl Admission for PeerAdmission {
         };
         if is_of_node {
             return Ok(Box::new(()));
+        }
+        // A witness has little memory, and no data for a client.
+        if self.is_witness && identity(cx).is_some() {
+            return Err(Status::not_executed(Code::Unavailable, ASK_A_DATA_NODE));
         }
         let held = self.budget.part(Part::Requests);
         if held > self.budget.share() && held + bytes > self.budget.limit() / 2 {
