@@ -163,7 +163,9 @@ fn an_import_does_not_take_a_part_of_the_data_for_all_of_it() {
     }
 
     let expired = [&b"\xfc\x01\0\0\0\0\0\0\0"[..], &key("old", "1")].concat();
-    let report = succeed(&import(&rdb(&[b"\xf4\x01\x02\x01", &first, &expired])));
+    let of_one_master = rdb(&[b"\xf4\x01\x02\x01", &first, &expired]);
+    assert_fails(&import(&of_one_master), 1, "--partial takes the keys that it has");
+    let report = succeed(&piped(ports.rpc, &["import", "--partial", "-"], &of_one_master));
     assert!(report.starts_with("1\nkvctl: warning: the source has a part of the keys"), "{report}");
     assert!(report.ends_with("left out: 1 key with an expired TTL\n  old\n"), "{report}");
 }

@@ -287,7 +287,8 @@ fn a_password_of_a_flag_leaves_the_list_of_processes_and_outlasts_a_reload() {
     let flags = ["--set", "password=hunter1", "--set=rename_commands=keys hunter2"];
     let mut node = Guard::start(&mut fixture.run_with(command, &flags));
     let mut log = Lines::of(node.0.stderr.take().unwrap());
-    fixture.wait_until_served();
+    log.wait_for("listening");
+    wait_until("a login", || redis(ports.resp, "AUTH hunter1") == "+OK");
     let shown = shown_arguments(node.0.id());
     assert!(!shown.contains("hunter") && shown.contains(" --set password=******* "), "{shown}");
     node.signal("HUP");

@@ -97,6 +97,11 @@ impl Run {
     }
 }
 
+/// Whether the user `default` gets a password in the run of `seed`.
+fn has_password(seed: u64) -> bool {
+    matches!(seed % MIGRATION_PERIOD, 0 | 6)
+}
+
 /// Panics if an invariant is violated.
 pub(crate) fn run(seed: u64) -> Trace {
     if seed % MISHAP_PERIOD == 4 {
@@ -113,7 +118,7 @@ pub(crate) fn run(seed: u64) -> Trace {
             (1, 1) => chosen = vec![("follower", migration::follow_master)],
             (1, 5) => chosen = vec![("histories", histories::run)],
             (1, 2) => chosen.push(("replica", migration::serve_replica)),
-            (_, 0 | 6) => {
+            _ if has_password(seed) => {
                 run.cluster.lock();
                 chosen.push(("logins", logins::run));
             }
@@ -185,6 +190,9 @@ fn start(seed: u64, archives: bool, size: Size) -> Run {
     let has_strict_ports = STRICT_PORTS[seed as usize % STRICT_PORTS.len()];
     if has_strict_ports {
         settings.push("strict_ports=on sentinel_port_offset=100 replica_port_offset=200".to_owned());
+    }
+    if has_password(seed) {
+        settings.push("cluster_secret=a-secret-of-the-nodes".to_owned());
     }
     let preferred = one_in(3).then(|| below(3) as u64);
     // The preferred zone needs a data node.

@@ -39,7 +39,8 @@ const FIXTURES: &str = "local long = string.rep('1', 128 * 1024)
 /// Rows that have only errors in the state of this test. Any other row must execute a request, or
 /// its extreme ones prove nothing.
 const ONLY_ERRORS: &str = "exec discard script|kill function|kill shutdown object|freq client|caching \
-    config|rewrite acl|load latency|graph cluster|replicas cluster|slaves sentinel|failover sync psync";
+    config|rewrite acl|load latency|graph cluster|replicas cluster|slaves sentinel|failover sync psync \
+    save bgsave bgrewriteaof";
 
 /// Scripts whose memory does not depend on their arguments.
 const GREEDY_SCRIPTS: [&str; 6] = [

@@ -317,7 +317,7 @@ fn a_node_that_is_cut_off_calls_no_password_wrong() {
 
 #[test]
 fn a_user_loses_its_rights_at_a_node_that_serves_through_another_one() {
-    scenario(Layout::default(), |cluster| {
+    scenario(closable(), |cluster| {
         let mut admin = lock(cluster);
         let [leader, node] = [cluster.leader(0), cluster.followers(0).remove(0)];
         let mut app = node.connect();

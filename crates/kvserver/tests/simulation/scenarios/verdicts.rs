@@ -20,6 +20,11 @@ const COMPARISON_TIME: Duration = Duration::from_secs(7);
 /// After this time without progress, a rolling change is over.
 const ROLLING_TIME: Duration = Duration::from_secs(60);
 
+/// Nodes on several machines need a cluster secret beside a password.
+fn with_secret() -> Layout {
+    Layout { settings: "cluster_secret=common".to_owned(), ..Layout::default() }
+}
+
 fn restart(cluster: &Cluster, machine: &Machine, change: impl FnOnce(&mut Config)) {
     machine.stop();
     cluster.boot_with(machine, change);
@@ -35,7 +40,7 @@ fn await_problem(machine: &Machine, limit: Duration, message: &str) -> Vec<Strin
 
 #[test]
 fn a_rolling_change_is_a_remark_and_a_node_that_misses_it_a_problem() {
-    scenario(Layout::default(), |cluster| {
+    scenario(with_secret(), |cluster| {
         let nodes = cluster.members(0);
         let change = |config: &mut Config| config.settings.password = Password::new("new");
         for (node, odd) in
@@ -79,7 +84,7 @@ fn a_node_that_a_wrong_or_missing_secret_locks_out_is_named_by_the_others() {
 
 #[test]
 fn a_shard_may_have_its_own_memory_limit_but_not_its_own_password() {
-    scenario(Layout { shards: 2, nodes: 1, ..Layout::default() }, |cluster| {
+    scenario(Layout { shards: 2, nodes: 1, ..with_secret() }, |cluster| {
         restart(cluster, &cluster.members(1)[0], |config| {
             config.settings.max_memory = 1 << 30;
             config.settings.password = Password::new("new");
