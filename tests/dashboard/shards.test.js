@@ -22,7 +22,7 @@ async function logIn(node) {
 }
 
 before(async () => {
-  const settings = ["election_ms=1000", "cluster_port_offset=0", `password=${PASSWORD}`];
+  const settings = ["election_ms=1000", "cluster_port_offset=0", `password=${PASSWORD}`, "cluster_secret=a-secret-of-both-shards"];
   [first, second] = [await Cluster.start(process.env.KVSERVER, 3, ["cluster=first", ...settings]),
     await Cluster.start(process.env.KVSERVER, 3, [`cluster=${MARKUP}`, ...settings])];
   await first.shardWith(second);
