@@ -121,7 +121,7 @@ class Node:
         return [float(found[name]) for name in names]
 
 
-class Server(contextlib.AbstractContextManager["Server"]):
+class Server:
     """A contestant of one or more processes. They run from `__enter__` to `__exit__`, which also removes their files."""
 
     # Whether clients must send WAITAOF to have their writes on a second disk.
