@@ -30,7 +30,7 @@ pub(super) fn fingerprint(password: &Password) -> String {
     password.reveal().map_or("none".to_owned(), |password| hash(password.as_bytes()))
 }
 
-/// Whether `default` needs the password of the configuration although a command has stored `nopass`.
+/// Whether a command has stored `nopass` for `default`, which a configured password overrides.
 pub(super) fn has_stored_nopass(users: &Directory) -> bool {
     record::is_open(Some(&users.record()), true).unwrap_or(false)
 }
