@@ -65,7 +65,9 @@ impl Worker {
                 let before = self.queues.stealable.len();
                 match self.shared().steal(victim, &self.queues.stealable) {
                     Steal::Success(fiber) => {
-                        self.counters().stolen.add((self.queues.stealable.len() - before) as u64 + 1);
+                        // Other workers may steal from this queue meanwhile, so it may have shrunk.
+                        let moved = self.queues.stealable.len().saturating_sub(before);
+                        self.counters().stolen.add(moved as u64 + 1);
                         self.push_started(fiber.0);
                         return true;
                     }
