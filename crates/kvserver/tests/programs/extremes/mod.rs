@@ -227,6 +227,8 @@ fn no_extreme_request_ends_a_node_or_its_restart_or_its_catch_up() {
     await_index("after the first start", &nodes, nodes[2].status().commit_index);
     nodes.remove(0);
     let mut client = nodes[1].connect();
+    // A pause fails while a node is silent and not yet known to be down.
+    wait_for_ok(TIMEOUT, || cmd("CLIENT").arg("UNPAUSE").exec(&mut client));
 
     let mut rows = requests::rows(&cmd("COMMAND").arg("DOCS").query(&mut client).unwrap());
     assert!(rows.len() > 300, "{} rows", rows.len());
