@@ -203,7 +203,8 @@ fn config_set_lasts_through_restarts_until_its_key_is_edited_in_the_file() {
     restart_with(&mut store, "allkeys-lru", "allkeys-lfu");
     wait_until("the edit applies", || store.ask("CONFIG GET maxmemory-policy").ends_with("allkeys-lfu"));
     assert_eq!(store.ask("CONFIG GET maxmemory"), "maxmemory 102400");
-    store.ask("CONFIG SET maxmemory-policy allkeys-lfu");
+    // A change to the value of the file removes the override. The present value is no change.
+    store.ask("CONFIG SET maxmemory-policy noeviction;CONFIG SET maxmemory-policy allkeys-lfu");
     assert_eq!(restart_with(&mut store, "allkeys-lfu", "volatile-ttl"), "0 maxmemory-policy volatile-ttl");
     for (setting, error) in
         [("maxmemory_policy=lru", "is not a policy"), ("slowlog_max_len=10001", "more than")]
