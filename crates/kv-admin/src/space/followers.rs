@@ -29,11 +29,11 @@ const SILENCE: Duration = Duration::from_secs(1);
 /// See the module's documentation.
 #[derive(Default)]
 pub(super) struct Followers {
-    /// The lowest rate of the last answers, in bytes a second.
-    rate: Option<u64>,
+    /// The lowest rate of the last answers, in bytes a second, and the follower that gave it.
+    rate: Option<(u64, NodeId)>,
     /// When each follower was last seen active.
     heard: BTreeMap<NodeId, Instant>,
-    question: Option<JoinHandle<Option<u64>>>,
+    question: Option<JoinHandle<Option<(u64, NodeId)>>>,
     /// When the last question began, and what the log had written then.
     asked: Option<(Instant, u64)>,
 }
@@ -41,7 +41,11 @@ pub(super) struct Followers {
 impl Followers {
     /// Returns the lowest rate that a follower has asked for, and asks again if that is due. Does
     /// not wait for answers.
-    pub(super) fn rate(&mut self, status: &ReplicaStatus, members: &Arc<MemberView>) -> Option<u64> {
+    pub(super) fn rate(
+        &mut self,
+        status: &ReplicaStatus,
+        members: &Arc<MemberView>,
+    ) -> Option<(u64, NodeId)> {
         if let Some(question) = self.question.take_if(|question| question.is_finished()) {
             self.rate = question.join().unwrap_or(None);
         }
@@ -54,7 +58,7 @@ impl Followers {
             self.asked = Some((now, status.wal_bytes));
             let active: Vec<NodeId> = self.heard.keys().copied().collect();
             let members = Arc::clone(members);
-            let ask = move || active.into_iter().filter_map(|id| members.log_rate_of(id)).min();
+            let ask = move || active.into_iter().filter_map(|id| Some((members.log_rate_of(id)?, id))).min();
             self.question = Some(in_background("ask-log-rates").spawn(ask));
         }
         self.rate

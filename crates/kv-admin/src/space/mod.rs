@@ -98,7 +98,7 @@ impl SpaceWatch {
                 Ok(facts) => {
                     let plan = forecast::plan(&facts);
                     self.carry_out(replica, &facts, &plan, &mut history);
-                    own_rate = plan.own_rate;
+                    own_rate = plan.own_rate.map(|rate| (rate, self.group.id()));
                     has_plenty = facts.free >= plan.min_free + PLENTY && history.saving.is_none();
                 }
                 // Without an answer the log finds out by itself, and waits.

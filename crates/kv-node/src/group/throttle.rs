@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
+use raft_core::core::NodeId;
 
 use super::memory_throttle::Throttled;
 use super::{Group, RequestOptions};
@@ -27,6 +28,9 @@ const STEP: Duration = Duration::from_millis(50);
 /// After a quiet time, writes pass at once until they have the bytes of this time.
 const BURST: Duration = Duration::from_millis(100);
 
+/// How long after the last delayed batch its cause is still reported.
+const REPORTED_TIME: Duration = Duration::from_secs(5);
+
 /// A rate that limits nothing.
 const UNLIMITED: u64 = u64::MAX;
 
@@ -37,6 +41,10 @@ pub struct Throttle {
     /// Nothing while the rate is unlimited.
     account: Spin<Option<Account>>,
     delayed: AtomicU64,
+    /// The node whose disk has set the latest rate.
+    cause: AtomicU64,
+    /// The node for which a batch has last waited, and when.
+    last_delay: Spin<Option<(NodeId, Instant)>>,
 }
 
 /// The position of the log up to which the rate has paid, as of the time `at`.
@@ -48,17 +56,36 @@ struct Account {
 
 impl Default for Throttle {
     fn default() -> Throttle {
-        Throttle { rate: AtomicU64::new(UNLIMITED), account: Spin::new(None), delayed: AtomicU64::new(0) }
+        Throttle {
+            rate: AtomicU64::new(UNLIMITED),
+            account: Spin::new(None),
+            delayed: AtomicU64::new(0),
+            cause: AtomicU64::new(0),
+            last_delay: Spin::new(None),
+        }
     }
 }
 
 impl Throttle {
-    /// Limits the growth of the log to `rate` bytes a second, or ends the limit.
-    pub fn set_rate(&self, rate: Option<u64>) {
-        self.rate.store(rate.map_or(UNLIMITED, |rate| rate.max(1)), Ordering::Relaxed);
-        if rate.is_none() {
-            self.account.lock(|account| *account = None);
+    /// Limits the growth of the log to a number of bytes a second for the disk of a node, or ends
+    /// the limit.
+    pub fn set_rate(&self, limit: Option<(u64, NodeId)>) {
+        match limit {
+            Some((rate, node)) => {
+                self.cause.store(node.0, Ordering::Relaxed);
+                self.rate.store(rate.max(1), Ordering::Relaxed);
+            }
+            None => {
+                self.rate.store(UNLIMITED, Ordering::Relaxed);
+                self.account.lock(|account| *account = None);
+            }
         }
+    }
+
+    /// Returns the node for whose disk a batch has waited in the last seconds.
+    pub fn delays_for(&self) -> Option<NodeId> {
+        let (node, at) = self.last_delay.lock(|last| *last)?;
+        (time::now() < at + REPORTED_TIME).then_some(node)
     }
 
     /// Returns the number of batches that have waited.
@@ -74,7 +101,11 @@ impl Throttle {
             self.time_to_pay(target, log_position(), now).min(latest.saturating_duration_since(now))
         };
         let mut pause = next_pause();
-        self.delayed.fetch_add(u64::from(!pause.is_zero()), Ordering::Relaxed);
+        if !pause.is_zero() {
+            self.delayed.fetch_add(1, Ordering::Relaxed);
+            let delay = (NodeId(self.cause.load(Ordering::Relaxed)), time::now());
+            self.last_delay.lock(|last| *last = Some(delay));
+        }
         while !pause.is_zero() {
             time::sleep(pause.min(STEP));
             pause = next_pause();
@@ -151,7 +182,7 @@ mod tests {
 
     fn limited(rate: u64) -> Throttle {
         let throttle = Throttle::default();
-        throttle.set_rate(Some(rate));
+        throttle.set_rate(Some((rate, NodeId(7))));
         throttle
     }
 
@@ -162,6 +193,19 @@ mod tests {
             let (all, longest) = write(&throttle, 111, 10_000);
             assert!((999..=1002).contains(&all) && longest <= 11, "{all} ms, {longest} ms");
             assert_eq!(throttle.delayed(), 100);
+        });
+    }
+
+    #[test]
+    fn the_node_for_which_writes_wait_is_named_until_they_pass_again() {
+        Sim::new(0).run(|| {
+            let throttle = limited(1_000_000);
+            write(&throttle, 2, 10_000);
+            assert_eq!(throttle.delays_for(), None, "a limit that delays nothing");
+            write(&throttle, 3, 500_000);
+            assert_eq!(throttle.delays_for(), Some(NodeId(7)));
+            time::sleep(REPORTED_TIME);
+            assert_eq!(throttle.delays_for(), None);
         });
     }
 

@@ -19,6 +19,9 @@ pub struct FullStatus {
     /// The bytes a second by which its log may grow, if its disk sets a limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_log_rate: Option<u64>,
+    /// On a leader: the node, possibly itself, for whose disk it has just delayed writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delays_writes_for: Option<u64>,
     /// Whether this node runs as a witness.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_witness: bool,

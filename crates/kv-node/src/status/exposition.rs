@@ -101,6 +101,16 @@ impl StatusReporter {
             "Batches of writes that were delayed because a snapshot was late.",
             self.group.throttle.delayed(),
         );
+        let name = "kv_disk_throttling_member";
+        text.family(
+            name,
+            "As a leader: 1 for the member whose disk has delayed writes in the last 5 s.",
+            "gauge",
+        );
+        let cause = self.group.throttle.delays_for().map(|id| id.0);
+        for id in self.members.all_members_now().iter().map(|member| member.id) {
+            text.sample(name, &labels(&[("member", &id.to_string())]), u8::from(cause == Some(id)));
+        }
         let used = self.group.store.view().memory_bytes();
         text.gauge("kv_memory_used_bytes", "Memory of the data, as it counts against max_memory.", used);
         text.gauge("kv_max_memory_bytes", "The limit max_memory; 0 is none.", self.group.memory.limit());

@@ -245,6 +245,7 @@ impl StatusReporter {
             node,
             archive: self.archive_status(),
             max_log_rate: self.space.asked_rate(),
+            delays_writes_for: self.group.throttle.delays_for().map(|id| id.0),
             is_witness: self.group.config.is_witness,
             witnesses: self.members.witnesses_now(),
         }
