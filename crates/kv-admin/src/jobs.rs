@@ -7,29 +7,25 @@ use std::time::Duration;
 
 use kv_node::auth::certificates::Certificates;
 use kv_node::group::Group;
-use kv_node::members::Roster;
 use kv_process::background::{Failures, Job};
 use kv_process::logging;
 use kv_process::runtime::spawn_for;
 use kv_store::machine::KvMachine;
 use raft_core::core::{NodeId, PeerStatus};
 use raft_core::replica::Replica;
+use raft_core::replica::Roster;
 
 /// Pause between two looks at the jobs.
 const PERIOD: Duration = Duration::from_secs(1);
 
 pub struct JobWatch {
-    roster: Arc<Roster<KvMachine>>,
+    roster: Arc<Roster>,
     group: Arc<Group>,
     certificates: Arc<Certificates>,
 }
 
 impl JobWatch {
-    pub fn new(
-        roster: &Arc<Roster<KvMachine>>,
-        group: &Arc<Group>,
-        certificates: &Arc<Certificates>,
-    ) -> Arc<JobWatch> {
+    pub fn new(roster: &Arc<Roster>, group: &Arc<Group>, certificates: &Arc<Certificates>) -> Arc<JobWatch> {
         Arc::new(JobWatch {
             roster: Arc::clone(roster),
             group: Arc::clone(group),

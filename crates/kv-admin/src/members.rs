@@ -10,9 +10,8 @@ use kv_config::{Config, is_address, look_up};
 use kv_node::forward::decision::Retry;
 use kv_node::forward::forwarder::{Destination, Forwarder, LeaderCall, LeaderRequest};
 use kv_node::group::{Forwarding, Group, RequestOptions};
-use kv_node::members::{self, Change, Question, Roster};
+use kv_node::members::{self, Change};
 use kv_node::peers::connections::{Counted, Peers};
-use kv_node::peers::view::MemberView;
 use kv_protocol::command::{Error, Refusal};
 use kv_protocol::wire::proto::{ChangeMemberRequest, KvMembersClient, MemberChange, TransferRequest};
 use kv_store::machine::KvMachine;
@@ -27,10 +26,8 @@ type AttemptError = Failed<Status>;
 
 pub struct MemberChanges {
     config: Arc<Config>,
-    roster: Arc<Roster<KvMachine>>,
     peers: Arc<Peers>,
     group: Arc<Group>,
-    members: Arc<MemberView>,
     forwarder: Arc<Forwarder>,
     sharing: Arc<Sharing>,
 }
@@ -38,19 +35,15 @@ pub struct MemberChanges {
 impl MemberChanges {
     pub fn new(
         config: &Arc<Config>,
-        roster: &Arc<Roster<KvMachine>>,
         peers: &Arc<Peers>,
         group: &Arc<Group>,
-        members: &Arc<MemberView>,
         forwarder: &Arc<Forwarder>,
         sharing: &Arc<Sharing>,
     ) -> Arc<MemberChanges> {
         Arc::new(MemberChanges {
             config: Arc::clone(config),
-            roster: Arc::clone(roster),
             peers: Arc::clone(peers),
             group: Arc::clone(group),
-            members: Arc::clone(members),
             forwarder: Arc::clone(forwarder),
             sharing: Arc::clone(sharing),
         })
@@ -62,7 +55,7 @@ impl MemberChanges {
             let request = ChangeMemberRequest { no_forward: true, ..request.clone() };
             KvMembersClient::new(channel).change(&request, deadline).map(drop)
         };
-        let here = |_: &Replica<KvMachine>| self.change_here(request, deadline);
+        let here = |replica: &Replica<KvMachine>| self.change_here(replica, request, deadline);
         self.on_leader(request.no_forward, deadline, here, forward)
     }
 
@@ -111,7 +104,12 @@ impl MemberChanges {
         )?
     }
 
-    fn change_here(&self, request: &ChangeMemberRequest, deadline: Instant) -> Result<(), AttemptError> {
+    fn change_here(
+        &self,
+        replica: &Replica<KvMachine>,
+        request: &ChangeMemberRequest,
+        deadline: Instant,
+    ) -> Result<(), AttemptError> {
         let entry = request.member.clone().unwrap_or_default();
         let id = NodeId(entry.id);
         let change = match request.change() {
@@ -135,18 +133,16 @@ impl MemberChanges {
                     .map_err(|_| refused(format!("{} is no priority from -128 to 127", entry.priority)))?,
             ),
         };
-        let ask =
-            |id, address: &str, end| Ok(self.members.ask_peer(id, address, &Question::default(), end)?.node);
         let admit = |address: &str| match self.peers.pooled_channel(address) {
             Some(channel) => self.sharing.admit(&channel, address, deadline),
             None => Ok(()),
         };
-        members::change(&self.roster, &ask, &admit, id, change, request.force, deadline).map_err(|failure| {
-            match failure {
+        members::change(replica, &admit, id, &change, request.force, deadline).map_err(
+            |failure| match failure {
                 members::ChangeFailure::Again(reason) => again(reason),
                 members::ChangeFailure::Refused(reason) => refused(reason),
-            }
-        })
+            },
+        )
     }
 }
 

@@ -152,7 +152,7 @@ fn survey(top: &Path, start: &Instance) -> io::Result<Vec<(PathBuf, Known)>> {
         found.push((home, Known { instance, is_running: is_locked(&node), twins }));
     }
     let node = node_of(top);
-    if !node.join(RECORD_NAME).exists() && directory::has_data(&Volume::REAL, &node)? {
+    if !node.join(RECORD_NAME).exists() && raft_core::replica::has_data(&Volume::REAL, &node)? {
         // 0.4.0 had one instance for all settings, and recorded none.
         let config = former_config(top)?;
         let rdb = former_rdb_name(top, config.as_ref(), &start.rdb)?.unwrap_or_else(|| start.rdb.clone());
@@ -209,7 +209,7 @@ fn unused(top: &Path, rdb: &str) -> PathBuf {
         let can_be_directory = home.is_dir() || !home.exists();
         can_be_directory
             && !node.join(RECORD_NAME).exists()
-            && directory::has_data(&Volume::REAL, &node).is_ok_and(|has| !has)
+            && raft_core::replica::has_data(&Volume::REAL, &node).is_ok_and(|has| !has)
     };
     let plain = |letter: char| if letter.is_ascii_alphanumeric() { letter } else { '-' };
     let name = String::from_iter(rdb.strip_suffix(".rdb").unwrap_or(rdb).chars().map(plain).take(64));

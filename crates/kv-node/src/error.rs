@@ -56,7 +56,7 @@ pub enum NodeError {
         /// Its directory.
         path: PathBuf,
         /// Why.
-        source: ReplicaError,
+        source: Arc<ReplicaError>,
     },
     /// The replica stopped by itself: going on could lose data.
     #[error("node {id} cannot go on: {source}")]

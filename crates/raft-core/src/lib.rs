@@ -5,6 +5,8 @@
 //!   trait.
 //! - [`replica`] is a node: the fibers that drive the core, and the [`replica::StateMachine`] trait
 //!   that an application implements.
+//! - [`members`] has the rules by which a node treats its directory and the list of members, and
+//!   [`recovery`] the way back from a lost majority.
 //! - [`sim`] simulates clusters for tests.
 //!
 //! Without default features only [`core`] is built. The feature `replica` adds a whole node, and
@@ -12,6 +14,10 @@
 #![cfg_attr(not(test), forbid(unsafe_code))]
 
 pub mod core;
+#[cfg(feature = "replica")]
+pub mod members;
+#[cfg(feature = "replica")]
+pub mod recovery;
 #[cfg(feature = "replica")]
 pub mod replica;
 #[cfg(feature = "sim")]

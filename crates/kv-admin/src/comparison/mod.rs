@@ -20,7 +20,6 @@ use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::{offload, time};
 use kv_config::Config;
 use kv_node::group::Group;
-use kv_node::members::Roster;
 use kv_node::peers::broadcast::broadcast;
 use kv_node::peers::connections::Peers;
 use kv_node::status::StatusReporter;
@@ -33,6 +32,7 @@ use kv_protocol::wire::proto::{HashesRequest, HashesResponse, KvState, KvStateCl
 use kv_store::machine::KvMachine;
 use raft_core::core::{NodeId, Role};
 use raft_core::replica::Replica;
+use raft_core::replica::Roster;
 
 use verdict::{Verdict, judge};
 
@@ -82,7 +82,7 @@ pub struct ConsistencyCheck {
     config: Arc<Config>,
     check_result: Arc<CheckResult>,
     space: Arc<Space>,
-    roster: Arc<Roster<KvMachine>>,
+    roster: Arc<Roster>,
     peers: Arc<Peers>,
     group: Arc<Group>,
     reporter: Arc<StatusReporter>,
@@ -93,7 +93,7 @@ impl ConsistencyCheck {
         config: &Arc<Config>,
         check_result: &Arc<CheckResult>,
         space: &Arc<Space>,
-        roster: &Arc<Roster<KvMachine>>,
+        roster: &Arc<Roster>,
         peers: &Arc<Peers>,
         group: &Arc<Group>,
         reporter: &Arc<StatusReporter>,

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::offload;
-use kv_node::members::notes;
 use kv_node::storage::directory;
 use kv_process::runtime::spawn_for;
 use kv_protocol::command::{Call, Error, Program};
 use kv_protocol::slots::FIRST_SHARD;
 use kv_store::keyspace::{RESERVED_DATABASE, reserved};
+use raft_core::members::notes;
 
 use super::StoredSettings;
 use super::overrides::Overrides;

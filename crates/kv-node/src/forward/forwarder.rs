@@ -20,7 +20,6 @@ use kv_protocol::command::{Error, Origin, Program, Refusal};
 use kv_protocol::slots::ShardId;
 use kv_protocol::wire::proto::ReceiptsRequest;
 use kv_store::keyspace::receipts::ReceiptCollector;
-use kv_store::machine::KvMachine;
 use raft_core::core::{NodeId, Role, Term};
 use raft_core::replica::Replica;
 
@@ -31,10 +30,10 @@ use super::programs::Writing;
 use super::receipts::ReplyRecovery;
 use super::scripts::ScriptRecords;
 use crate::group::{Answer, Forwarding, Group, RequestOptions};
-use crate::members::Roster;
 use crate::peers::connections::Peers;
 use crate::peers::ticks::Reading;
 use crate::peers::view::{ForwardTarget, MemberView};
+use raft_core::replica::Roster;
 
 /// Pause before another attempt.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -117,7 +116,7 @@ enum Receipts<'a> {
 }
 
 pub struct Forwarder {
-    pub roster: Arc<Roster<KvMachine>>,
+    pub roster: Arc<Roster>,
     pub peers: Arc<Peers>,
     pub group: Arc<Group>,
     pub members: Arc<MemberView>,

@@ -9,8 +9,9 @@ use kv_protocol::wire::proto::{
     KvMeetingClient, LogState, MeetRequest, Place,
 };
 use raft_core::core::{EntryId, Membership, NodeId};
+use raft_core::members::{Data, Holds, NoAnswer, NodeInfo, Question, Reply, Silence, StandIn, Start, Zone};
 
-use crate::members::{Data, Holds, NoAnswer, NodeInfo, Question, Reply, StandIn, Start, Zone};
+use crate::members::PROGRAM;
 
 /// Encodes everything but the fields for nodes outside of the cluster.
 pub fn encode(node: &NodeInfo) -> Acquaintance {
@@ -107,6 +108,7 @@ fn data(message: &IntroduceResponse, log: &LogState) -> Result<Data, String> {
         stand_ins: log.stand_ins.iter().map(stand_in).collect(),
         start: Start::decode(&log.start),
         earlier_starts: log.earlier_starts.clone(),
+        true_incarnations_since: PROGRAM.true_incarnations_since,
     })
 }
 
@@ -121,13 +123,14 @@ pub fn ask_over(
     let start = question.start.map(|start| start.encode()).unwrap_or_default();
     let caller = question.caller.as_ref().map(|(_, caller)| encode(caller));
     let request = MeetRequest { question: Some(IntroduceRequest { from: own.0, start }), to: id.0, caller };
-    let answer =
-        KvMeetingClient::new(channel.clone()).meet(&request, deadline).map_err(|error| NoAnswer {
+    let answer = KvMeetingClient::new(channel.clone()).meet(&request, deadline).map_err(|error| {
+        let is_refusal =
+            error.status().map_or_else(|| channel.refusal().is_some(), kv_protocol::wire::is_refusal);
+        NoAnswer {
             reason: error.to_string(),
-            is_refusal: error
-                .status()
-                .map_or_else(|| channel.refusal().is_some(), kv_protocol::wire::is_refusal),
-        })?;
+            kind: if is_refusal { Silence::Refusal } else { Silence::Unreachable },
+        }
+    })?;
     let is_outdated = answer.node.as_ref().is_some_and(|node| node.is_outdated);
     let mut node = decode(answer)?;
     // A recovered cluster has no founders. Without an answer, its ID shows its parent.

@@ -15,14 +15,13 @@ use kv_process::runtime::spawn_for;
 use kv_protocol::command::Member;
 use kv_protocol::wire::WITNESS;
 use kv_protocol::wire::proto::MemberEntry;
-use kv_store::machine::KvMachine;
 use raft_core::core::{Member as RaftMember, NodeId};
 use raft_core::replica::Replica;
 
 use super::connections::{Peers, peer, target_at};
 use crate::group::Group;
-use crate::members::Roster;
 use outside::Report;
+use raft_core::replica::Roster;
 
 /// Where a request is sent.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +42,7 @@ pub struct MemberView {
     config: Arc<Config>,
     /// The members of `config`, with their addresses as text.
     configured: BTreeMap<u64, Member>,
-    roster: Arc<Roster<KvMachine>>,
+    roster: Arc<Roster>,
     peers: Arc<Peers>,
     group: Arc<Group>,
     /// The members as another one reports them, if no leader talks to this node.
@@ -58,7 +57,7 @@ pub struct MemberView {
 impl MemberView {
     pub fn new(
         config: &Arc<Config>,
-        roster: &Arc<Roster<KvMachine>>,
+        roster: &Arc<Roster>,
         peers: &Arc<Peers>,
         group: &Arc<Group>,
     ) -> Arc<MemberView> {

@@ -14,14 +14,14 @@ use kv_process::metrics::{Registry, process};
 use kv_process::runtime::date::unix_time;
 use kv_protocol::command::{Activity, BackupStatus, NodeStatus, Role};
 use kv_protocol::slots::FIRST_SHARD;
-use kv_store::machine::KvMachine;
 use raft_core::core::Role as RaftRole;
+use raft_core::replica::Roster;
 
 use crate::auth::certificates::Certificates;
 use crate::auth::users::Auth;
 use crate::drift::DriftCheck;
 use crate::group::Group;
-use crate::members::{Roster, Shortage};
+use crate::members::Shortage;
 use crate::peers::connections::Peers;
 use crate::peers::full_status::{ArchiveStatus, FullStatus};
 use crate::peers::health::FailureDetector;
@@ -38,7 +38,7 @@ pub struct StatusReporter {
     pub metrics: Arc<Registry>,
     pub check_result: Arc<CheckResult>,
     pub space: Arc<Space>,
-    pub roster: Arc<Roster<KvMachine>>,
+    pub roster: Arc<Roster>,
     pub peers: Arc<Peers>,
     pub group: Arc<Group>,
     pub members: Arc<MemberView>,
@@ -235,7 +235,7 @@ impl StatusReporter {
     /// The data that the node waits for. A node that is no member any more waits for none.
     pub fn shortage(&self) -> Shortage {
         let is_outside = self.group.replica.get().is_some() && self.members.outside().is_some();
-        if is_outside { Shortage::default() } else { self.roster.shortage() }
+        if is_outside { Shortage::default() } else { self.roster.shortage().into() }
     }
 
     pub fn full_status(&self) -> FullStatus {

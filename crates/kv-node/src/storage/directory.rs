@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 
 use kv_config::{Settings, is_quote};
 use raft_core::core::NodeId;
-use raft_core::wal::{Disk as _, is_damage};
 
 use super::volume::Volume;
 use crate::error::NodeError;
@@ -56,23 +55,6 @@ pub fn check(data: &Path, id: NodeId) -> Result<(), NodeError> {
          part of the name; move that directory to {path:?}, or remove it if the data is not needed"
     );
     Err(NodeError::Data { path, source: io::Error::other(advice) })
-}
-
-/// Whether a node has, or had, data in its directory. The directory of snapshots is made after the
-/// log is durable.
-pub fn has_data(volume: &Volume, path: &Path) -> io::Result<bool> {
-    match volume.list(&path.join("wal")) {
-        Ok(names) if names.iter().any(|name| name.ends_with(".wal")) => return Ok(true),
-        // The log reports the damage when it is opened.
-        Err(error) if is_damage(&error) => return Ok(true),
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    match volume.list(&path.join("snapshots")) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) if !is_damage(&error) => Err(error),
-        _ => Ok(true),
-    }
 }
 
 /// Refuses a new cluster beside the files of Redis: it would serve none of their keys, and a save
@@ -178,20 +160,6 @@ mod tests {
         let (folder, node) = directory("kv");
         std::fs::create_dir_all(folder.path().join("kv # old/node-0/wal")).unwrap();
         assert_eq!(prepare(&Volume::REAL, &folder.path().join("kv"), NodeId(0)).unwrap(), node);
-    }
-
-    #[test]
-    fn a_directory_has_data_as_soon_as_its_log_is_durable_and_until_all_of_it_is_gone() {
-        let (_folder, node) = directory("kv");
-        assert!(has_data(&Volume::REAL, &node).unwrap());
-        std::fs::remove_file(node.join("wal/0000000000000001.wal")).unwrap();
-        std::fs::write(node.join("wal/LOCK"), "").unwrap();
-        std::fs::write(node.join("wal/0000000000000001.tmp"), "").unwrap();
-        assert!(!has_data(&Volume::REAL, &node).unwrap());
-        std::fs::create_dir(node.join("snapshots")).unwrap();
-        assert!(has_data(&Volume::REAL, &node).unwrap(), "the log is lost");
-        std::fs::remove_dir_all(node.join("wal")).unwrap();
-        assert!(has_data(&Volume::REAL, &node).unwrap(), "the log is lost");
     }
 
     #[test]

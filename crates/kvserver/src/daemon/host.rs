@@ -1,8 +1,8 @@
-//! What the member code needs from a real node: the replica of the store, and the way to its peers.
+//! Starts the replica of the store, with the settings of the node and its way to ask its peers.
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
@@ -10,8 +10,8 @@ use kv_admin::space::SpaceWatch;
 use kv_config::{Config, LeaseUse, Settings};
 use kv_node::error::NodeError;
 use kv_node::group::Group;
-use kv_node::members::{Conf, Host, Question, Reply, Roster, Start, StartError, Zone};
-use kv_node::peers::connections::{Peers, target_at};
+use kv_node::members::PROGRAM;
+use kv_node::peers::connections::Peers;
 use kv_node::peers::view::MemberView;
 use kv_node::storage::directory;
 use kv_node::storage::disk::NodeDisk;
@@ -20,37 +20,52 @@ use kv_process::metrics::Registry;
 use kv_protocol::wire::proto::{EndTermRequest, KvPeerClient};
 use kv_store::machine::KvMachine;
 use kv_values::tunable::Tunable;
-use raft_core::core::{NodeId, Term};
-use raft_core::replica::{Origin, Prepared, RaftService, Replica, ReplicaConfig, ReplicaError, Transport};
-use xxhash_rust::xxh3::xxh3_64;
+use raft_core::core::{Membership, NodeId, Term};
+use raft_core::members::{Conf, Inquirer, NoAnswer, Question, Reply, Start, Zone};
+use raft_core::replica::{Origin, Prepared, Replica, ReplicaConfig, ReplicaError, Roster};
 
 use super::options::Options;
 use super::sizing::budget_bytes;
-use crate::service::peers::{LateRaftService, START_METADATA};
 
 /// A load that stands still for this time counts as a hang. A shorter pause is the end of a large
 /// snapshot, or a busy machine. While a node serves, the watchdog of its group acts sooner.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What the agent of the member code works with.
+/// The parts that the replica is made of.
 pub(crate) struct NodeHost {
     pub(super) config: Arc<Config>,
     pub(super) metrics: Arc<Registry>,
     pub(super) space: Arc<Space>,
-    pub(super) roster: Arc<Roster<KvMachine>>,
+    pub(super) roster: Arc<Roster>,
     pub(super) peers: Arc<Peers>,
     pub(super) group: Arc<Group>,
     pub(super) members: Arc<MemberView>,
     pub(super) space_watch: Arc<SpaceWatch>,
-    pub(super) raft: LateRaftService,
 }
 
-impl Host for NodeHost {
-    type Machine = KvMachine;
-    type Disk = NodeDisk;
-
-    fn roster(&self) -> &Roster<KvMachine> {
-        &self.roster
+impl NodeHost {
+    /// Starts the replica. The group gets it when its log is open.
+    pub(super) fn start(&self) -> Result<Replica<KvMachine>, ReplicaError> {
+        let conf = self.roster.conf();
+        // A log of version 0.1 takes its members from here.
+        let mut origin = Origin::new(Membership::of_voters(&Vec::from_iter(conf.nodes.keys().copied())));
+        origin.cluster.clone_from(&conf.name);
+        origin.application = conf.application;
+        let inquirer = PeerInquirer {
+            id: conf.id,
+            peers: Arc::clone(&self.peers),
+            members: Arc::downgrade(&self.members),
+        };
+        let group = Arc::clone(&self.group);
+        let space_watch = Arc::clone(&self.space_watch);
+        let opened = move |replica: &Replica<KvMachine>| {
+            let stamps = Arc::downgrade(&group);
+            replica.set_read_stamp(move || stamps.upgrade().map_or(0, |group| group.stamp()));
+            assert!(group.replica.set(replica.clone()).is_ok(), "a node recovers once");
+            space_watch.start();
+        };
+        let prepared = self.prepare(origin)?.with_roster(Arc::clone(&self.roster), Arc::new(inquirer));
+        prepared.on_open(opened).start(self.peers.transport().clone())
     }
 
     fn disk(&self) -> Arc<NodeDisk> {
@@ -97,47 +112,41 @@ impl Host for NodeHost {
             Some(traces) => prepared.with_spans(traces.sink()),
         })
     }
+}
 
-    fn start(
-        &self,
-        prepared: Prepared<KvMachine, NodeDisk>,
-        start: Start,
-    ) -> Result<Replica<KvMachine>, ReplicaError> {
-        let settings = &self.config.settings;
-        self.peers.transport().add_metadata(START_METADATA, start.encode());
-        let replica = prepared.start(Arc::clone(self.peers.transport()) as Arc<dyn Transport>)?;
-        let group = Arc::downgrade(&self.group);
-        replica.set_read_stamp(move || group.upgrade().map_or(0, |group| group.stamp()));
-        let roster = Arc::clone(&self.roster);
-        let service = RaftService::new(replica.clone(), xxh3_64(settings.cluster.as_bytes()))
-            .with_filter(move |incarnation, message| roster.admits(incarnation, message));
-        self.raft.set(service);
-        assert!(self.group.replica.set(replica.clone()).is_ok(), "a node recovers once");
-        self.space_watch.start();
-        Ok(replica)
-    }
+/// Asks the peers by the service `KvMeeting`, which also checks their release.
+struct PeerInquirer {
+    id: NodeId,
+    peers: Arc<Peers>,
+    /// The view has the replica, and the replica has this inquirer.
+    members: Weak<MemberView>,
+}
 
+impl Inquirer for PeerInquirer {
     fn ask(
         &self,
         id: NodeId,
         address: &str,
         question: &Question,
         deadline: Instant,
-    ) -> Result<Reply, String> {
-        self.members.ask_peer(id, address, question, deadline)
+    ) -> Result<Reply, NoAnswer> {
+        let members = self.members.upgrade().ok_or_else(|| "this node has stopped".to_owned())?;
+        Ok(members.ask_peer(id, address, question, deadline)?)
+    }
+
+    fn name_start(&self, start: Start) {
+        self.peers.transport().name_start(start);
     }
 
     fn reach(&self, id: NodeId, address: &str) {
-        if let Some(target) = target_at(address) {
-            self.peers.transport().confirm_target(id, target);
-        }
+        self.peers.transport().reach(id, address);
     }
 
     fn end_term(&self, id: NodeId, term: Term, deadline: Instant) {
         if let Some(channel) = self.peers.transport().channel(id) {
             // It only saves time.
             let _ = KvPeerClient::new(channel.clone())
-                .end_term(&EndTermRequest { from: self.group.id().0, term }, deadline);
+                .end_term(&EndTermRequest { from: self.id.0, term }, deadline);
         }
     }
 
@@ -158,26 +167,26 @@ pub(crate) fn conf(config: &Config, id: NodeId, options: Options) -> Conf {
             .map(|member| (NodeId(member.id), vec![member.rpc, member.resp, member.http]))
             .collect(),
         application: options.application(),
-        zone: Zone {
+        founders: None,
+        zone: Some(Zone {
             is_preferred: zone.is_some() && zone == config.settings.preferred_zone,
             name: zone.unwrap_or_default(),
-        },
+        }),
         is_witness: config.is_witness(id.0),
         joins: options.joins,
         is_forced: options.votes_without_data,
         occasion: options.occasion,
+        program: PROGRAM,
     }
 }
 
 /// The error with which this node ends.
-pub(super) fn start_failure(config: &Config, id: NodeId, error: StartError) -> NodeError {
-    let path = directory::path(&config.settings.data, id);
-    match error {
-        StartError::Replica(source) => NodeError::Recover { id: id.0, path, source },
-        StartError::Files(source) => NodeError::Data { path, source },
-        StartError::Refused(reason) => {
-            NodeError::System { action: "take part in the cluster", source: io::Error::other(reason) }
+pub(super) fn start_failure(config: &Config, id: NodeId, source: Arc<ReplicaError>) -> NodeError {
+    match &*source {
+        ReplicaError::Refused(reason) => {
+            NodeError::System { action: "take part in the cluster", source: io::Error::other(reason.clone()) }
         }
+        _ => NodeError::Recover { id: id.0, path: directory::path(&config.settings.data, id), source },
     }
 }
 

@@ -1,7 +1,7 @@
 //! How a node is run, beside its configuration.
 
-use kv_node::members::Occasion;
 use kv_protocol::command::APPLICATION_VERSION;
+use raft_core::members::Occasion;
 
 /// How a node is run, beside its configuration.
 #[derive(Clone, Copy, Debug, Default)]

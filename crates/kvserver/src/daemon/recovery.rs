@@ -9,7 +9,6 @@ use kv_client::Credentials;
 use kv_config::{Config, look_up};
 use kv_node::auth::certificates;
 use kv_node::error::NodeError;
-use kv_node::members::{self, Ask, Conf, Question, RecoverError, Recoverable, Survivor, Undone};
 use kv_node::peers::connections::{channel_config, target_at};
 use kv_node::peers::introduction::ask_over;
 use kv_node::storage::directory;
@@ -17,12 +16,11 @@ use kv_node::storage::volume::Volume;
 use kv_protocol::command::random;
 use kv_store::machine::KvMachine;
 use raft_core::core::NodeId;
+use raft_core::members::{Ask, Conf, Question};
+use raft_core::recovery::{self, ANSWER_TIMEOUT, RecoverError, Recoverable, Survivor, Undone};
 
 use super::host::{self, replica_config};
 use super::options::Options;
-
-/// How long another member may take to answer. It may be far away, or busy.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The directory of a stopped node, read and locked. Dropping it changes nothing.
 pub struct Recovery {
@@ -126,7 +124,7 @@ impl Recovery {
     pub fn run(mut self) -> Result<u64, RecoverError> {
         self.check()?;
         self.directory.machine.mark_recovered(self.directory.survivor.last.index + 1, random::nonzero());
-        members::recover(self.directory, &self.conf, self.ignores_members)
+        self.directory.recover(&self.conf, self.ignores_members)
     }
 
     /// Undoes the recovery that has made `cluster`, in the directory of the stopped node `id`: the
@@ -147,9 +145,9 @@ impl Recovery {
         let replica = replica_config(&config.settings, NodeId(id), config, path);
         let dir = replica.dir.clone();
         let undone =
-            members::undo(replica, KvMachine::new(), &Arc::new(Volume::REAL), cluster, ignores_members)?;
+            recovery::undo(replica, KvMachine::new(), &Arc::new(Volume::REAL), cluster, ignores_members)?;
         if undone == Undone::Nothing {
-            members::check_unaffected(&Volume::REAL, &dir, cluster)?;
+            recovery::check_unaffected(&Volume::REAL, &dir, cluster)?;
         }
         Ok(undone)
     }

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fiber_rpc::ServerHandle;
-use fiber_runtime::sync::WaitGroup;
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
 use kv_listeners::resp::rdb_file::{Occasion, Saving};
 use kv_listeners::{http, resp};
-use kv_node::error::NodeError;
+use kv_store::machine::KvMachine;
+use raft_core::replica::Replica;
 
 use super::Node;
 
@@ -25,10 +25,8 @@ const LAST_TRACES: Duration = Duration::from_secs(1);
 /// The running parts of a node.
 pub(crate) struct Running {
     pub(crate) node: Arc<Node>,
-    /// The fiber of the member code. It ends with an error if the node has no place in its cluster.
-    pub(crate) agent: Option<JoinHandle<Result<(), NodeError>>>,
-    /// Counts that fiber.
-    pub(crate) in_flight: WaitGroup,
+    /// The replica, also while it waits for the other nodes before it opens its log.
+    pub(crate) replica: Replica<KvMachine>,
     /// Ends with a report if the state of the node differs from that of the majority.
     pub(crate) comparing: Option<JoinHandle<Option<String>>>,
     pub(crate) resp: Option<(resp::ServerHandle, JoinHandle<()>)>,
@@ -106,10 +104,7 @@ impl Running {
         self.node.begin_stop();
         self.rpc.shutdown(deadline.min(time::now() + LAST_CALLS));
         let last_sync = deadline.max(time::now() + LAST_SYNC);
-        self.in_flight.wait_until(last_sync);
-        if let Some(replica) = self.node.group.replica.get() {
-            replica.clone().stop_until(last_sync);
-        }
+        self.replica.stop_until(last_sync);
         self.node.peers.transport().close();
         if let Some(traces) = self.node.peers.traces() {
             traces.finish(time::now() + LAST_TRACES);

@@ -17,7 +17,6 @@ use kv_archive::restore::{self, Goal, Time};
 use kv_config::Config;
 use kv_listeners::resp::encode::{Output, Version};
 use kv_node::error::NodeError;
-use kv_node::members::RecoverError;
 use kv_node::peers::full_status::ArchiveStatus;
 use kv_node::storage::volume::Volume;
 use kv_protocol::command::Reply;
@@ -27,6 +26,7 @@ use kv_store::machine::KvMachine;
 use kv_store::redis;
 use kv_values::tunable;
 use raft_core::core::NodeId;
+use raft_core::recovery::RecoverError;
 use raft_core::sim::SimDisk;
 use signal_hook::consts::SIGTERM;
 

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_rpc::{Server, ServerLimits};
-use fiber_runtime::sync::WaitGroup;
-use fiber_runtime::{FiberBuilder, JoinHandle};
+use fiber_runtime::{FiberBuilder, JoinHandle, time};
 use kv_admin::comparison::StateService;
 use kv_admin::dashboard::HistoryService;
 use kv_config::{Config, NodeTls, Settings, SyncMode};
@@ -15,12 +14,14 @@ use kv_listeners::{http, resp};
 use kv_node::auth::certificates;
 use kv_node::drift::DriftService;
 use kv_node::error::NodeError;
-use kv_node::members::Agent;
 use kv_node::storage::directory;
 use kv_node::storage::ledger::Ledger;
 use kv_node::storage::volume::Volume;
 use kv_protocol::wire::proto;
+use kv_store::machine::KvMachine;
 use raft_core::core::NodeId;
+use raft_core::replica::{RaftService, Replica, has_data};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
 use super::environment::ClockService;
@@ -59,8 +60,8 @@ pub(super) fn start_on(
     let settings = config.settings.clone();
     let tls = certificates::load(&config, id.0)?;
     let path = directory::prepare(&volume, &settings.data, id)?;
-    let has_data = directory::has_data(&volume, &path)
-        .map_err(|source| NodeError::Data { path: path.clone(), source })?;
+    let has_data =
+        has_data(&volume, &path).map_err(|source| NodeError::Data { path: path.clone(), source })?;
 
     if !has_data && !options.joins && !options.is_redis_server {
         directory::check_for_redis(&settings)?;
@@ -99,35 +100,29 @@ pub(super) fn start_on(
         tracing::warn!("sync=none: a power failure loses acknowledged writes");
     }
     node.peers.connect(&config);
-    let mut agent = Agent::open(Arc::clone(&node.services.host), has_data)
-        .map_err(|error| start_failure(&config, id, error))?;
+    let replica = node.services.host.start().map_err(|error| start_failure(&config, id, error.into()))?;
 
     let clients = ClientsService {
         renames: node.config.settings.rename_commands.clone(),
         listener: resp.as_ref().map(|(handle, _)| handle.clone()),
         auth: Arc::clone(&node.requests.auth),
     };
-    let rpc = open_rpc(addresses.rpc, &node, clients, limits, tls.as_ref());
+    let rpc = open_rpc(addresses.rpc, &node, &replica, clients, limits, tls.as_ref());
     let rpc = match rpc {
         Ok(handle) => handle,
         Err(error) => {
             node.begin_stop();
-            if let Some(replica) = node.group.replica.get() {
-                replica.clone().stop();
-            }
+            replica.stop();
             return Err(error);
         }
     };
     let text = |address: Option<SocketAddr>| address.map_or("-".to_owned(), |address| address.to_string());
     tracing::info!(rpc = %addresses.rpc, resp = text(addresses.resp), http = text(addresses.http), "listening");
-    let in_flight = WaitGroup::new();
-    let begun = agent.begin();
-    let token = in_flight.enter();
-    let run = move || {
-        let _token = token;
-        agent.run().map_err(|error| start_failure(&config, id, error))
-    };
-    let agent = begun.is_ok().then(|| kv_process::runtime::in_background("members").spawn(run));
+    // The start of a node that need not wait for others ends with an open log or an error.
+    let waits = config.nodes.len() == 1 || options.joins && !replica.is_open();
+    while waits && !node.roster.has_decided() && replica.status().stopped.is_none() {
+        time::sleep(Duration::from_millis(1));
+    }
     node.start();
     let dashboard = Arc::clone(&node.reports.dashboard);
     let listener = resp.as_ref().map(|(handle, _)| handle.statistics());
@@ -138,8 +133,9 @@ pub(super) fn start_on(
     let compare = move || consistency.compare_states();
     let comparing =
         (!is_witness).then(|| kv_process::runtime::in_background("compare-states").spawn(compare));
-    let running = Running { node, agent, comparing, in_flight, resp, http, rpc };
-    if let Err(error) = begun {
+    let has_failed = waits && replica.status().stopped.is_some();
+    let running = Running { node, replica, comparing, resp, http, rpc };
+    if has_failed && let Some(error) = running.replica.wait_fatal() {
         let error = start_failure(&running.node.config, id, error);
         running.stop(Duration::ZERO);
         return Err(error);
@@ -150,6 +146,7 @@ pub(super) fn start_on(
 fn open_rpc(
     address: SocketAddr,
     node: &Node,
+    replica: &Replica<KvMachine>,
     clients: ClientsService,
     limits: ConnectionLimits,
     tls: Option<&NodeTls>,
@@ -167,7 +164,7 @@ fn open_rpc(
         .service(LoginService::new(Arc::clone(&node.requests.auth)))
         .reflection(true)
         .diagnostics(node.peers.diagnostics().clone())
-        .service(node.services.raft.clone())
+        .service(RaftService::new(replica.clone(), xxh3_64(settings.cluster.as_bytes())))
         .service(proto::KvPeerServer::new(node.services.peer_service.clone()))
         .service(proto::KvMeetingServer::new(node.services.peer_service.clone()))
         .service(proto::KvLineageServer::new(node.services.peer_service.clone()))

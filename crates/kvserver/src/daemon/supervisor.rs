@@ -1,16 +1,17 @@
 //! Supervises a running node: repairs a state that differs, waits for a reason to stop, and stops.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::sync::channel::{Receiver, Sender};
-use fiber_runtime::{FiberBuilder, JoinHandle, time};
+use fiber_runtime::{FiberBuilder, time};
 use kv_config::Config;
 use kv_node::error::NodeError;
-use raft_core::replica::ReplicaError;
+use kv_store::machine::KvMachine;
+use raft_core::replica::{Replica, ReplicaError};
 
+use super::host::start_failure;
 use super::options::Options;
 use super::reload::Reload;
 use super::repair::repair;
@@ -111,12 +112,11 @@ fn watch(running: &mut Running, events: &Sender<Event>) {
             .spawn(move || drop(wait().map(|event| events.try_send(event))))
             .detach();
     };
-    let agent = running.agent.take();
+    let replica = running.replica.clone();
     let comparing = running.comparing.take();
     let node = Arc::clone(&running.node);
-    spawn("watch-cluster", Box::new(|| wait_for_refusal(agent?).map(Event::Stop)));
     spawn("watch-state", Box::new(|| comparing?.join().ok()?.map(Event::Differs)));
-    spawn("watch", Box::new(move || wait_for_failure(&node)));
+    spawn("watch", Box::new(move || wait_for_failure(&node, &replica)));
     let lifecycle = Arc::clone(&running.node.upkeep.lifecycle);
     if lifecycle.is_redis_server {
         let wait = move || {
@@ -129,23 +129,15 @@ fn watch(running: &mut Running, events: &Sender<Event>) {
     }
 }
 
-/// Waits until the member code finds no place for the node. `None` if the node was asked to stop.
-fn wait_for_refusal(agent: JoinHandle<Result<(), NodeError>>) -> Option<Stop> {
-    let panicked = |_| {
-        Err(NodeError::System { action: "join the cluster", source: io::Error::other("a fiber panicked") })
-    };
-    agent.join().unwrap_or_else(panicked).err().map(Stop::Refused)
-}
-
 /// Waits until the replica cannot go on. `None` if the node was asked to stop.
-fn wait_for_failure(node: &Node) -> Option<Event> {
-    while node.group.replica.get().is_none() && !node.group.is_stopping() {
-        node.group.stop.sleep(Duration::from_millis(100));
-    }
-    let error = node.group.replica.get()?.wait_fatal()?;
+fn wait_for_failure(node: &Node, replica: &Replica<KvMachine>) -> Option<Event> {
+    let error = replica.wait_fatal()?;
     Some(match &*error {
         ReplicaError::Invariant(broken) if broken.is_overruled() && node.upkeep.consistency.may_repair() => {
             Event::Differs(broken.message.clone())
+        }
+        _ if matches!(*error, ReplicaError::Refused(_)) || !replica.is_open() => {
+            Event::Stop(Stop::Refused(start_failure(&node.config, replica.id(), error)))
         }
         _ => Event::Stop(Stop::Failed(error)),
     })

@@ -301,10 +301,9 @@ fn a_node_that_no_longer_leads_lets_a_member_change_be_retried() {
     in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         let leader = NodeId(cluster.leader() as u64);
-        let roster = &cluster.node(cluster.follower()).roster;
-        let ask = |_, _: &str, _| Err("a follower asks no node".to_owned());
+        let replica = cluster.node(cluster.follower()).group.replica();
         let result =
-            members::change(roster, &ask, &|_| Ok(()), leader, Change::Demote, false, time::now() + TIMEOUT);
+            members::change(replica, &|_| Ok(()), leader, &Change::Demote, false, time::now() + TIMEOUT);
         assert_eq!(result, Err(ChangeFailure::Again("the leader has changed".to_owned())));
     });
 }

@@ -1,11 +1,9 @@
-//! The serving side of Raft, and of the calls between the member code of two nodes.
+//! The serving side of the calls by which two nodes ask each other about their directories.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use bytes::Bytes;
-use fiber_rpc::{CallContext, Code, Dispatch, Service, Status};
+use fiber_rpc::{CallContext, Code, Dispatch, Status};
 use kv_node::group::Group;
-use kv_node::members::{Holds, Question, Roster, Start};
 use kv_node::peers::introduction;
 use kv_node::peers::release::ReleaseCheck;
 use kv_node::peers::view::MemberView;
@@ -13,17 +11,14 @@ use kv_protocol::wire::proto::{
     Acquaintance, AncestorsRequest, AncestorsResponse, EndTermRequest, EndTermResponse, IntroduceRequest,
     IntroduceResponse, KvLineage, KvMeeting, KvPeer, MeetRequest,
 };
-use kv_store::machine::KvMachine;
 use raft_core::core::NodeId;
-use raft_core::replica::RaftService;
-
-/// Name of the metadata of Raft messages that says from which start they come.
-pub(crate) const START_METADATA: &str = "moon-start";
+use raft_core::members::{Holds, Question, Start};
+use raft_core::replica::Roster;
 
 /// Introduces a node to the others.
 #[derive(Clone)]
 pub(crate) struct PeerService {
-    roster: Arc<Roster<KvMachine>>,
+    roster: Arc<Roster>,
     group: Arc<Group>,
     members: Arc<MemberView>,
     releases: Arc<ReleaseCheck>,
@@ -31,7 +26,7 @@ pub(crate) struct PeerService {
 
 impl PeerService {
     pub(crate) fn new(
-        roster: &Arc<Roster<KvMachine>>,
+        roster: &Arc<Roster>,
         group: &Arc<Group>,
         members: &Arc<MemberView>,
         releases: &Arc<ReleaseCheck>,
@@ -42,24 +37,6 @@ impl PeerService {
             members: Arc::clone(members),
             releases: Arc::clone(releases),
         }
-    }
-}
-
-/// The Raft service of a node that may not have a replica yet. Until then it refuses what arrives.
-/// It takes messages only from starts of other nodes that are recorded.
-#[derive(Clone)]
-pub(crate) struct LateRaftService {
-    roster: Arc<Roster<KvMachine>>,
-    raft: Arc<OnceLock<RaftService<KvMachine>>>,
-}
-
-impl LateRaftService {
-    pub(crate) fn new(roster: &Arc<Roster<KvMachine>>) -> LateRaftService {
-        LateRaftService { roster: Arc::clone(roster), raft: Arc::default() }
-    }
-
-    pub(crate) fn set(&self, service: RaftService<KvMachine>) {
-        assert!(self.raft.set(service).is_ok(), "a node has one replica");
     }
 }
 
@@ -122,26 +99,5 @@ impl KvPeer for PeerService {
 
     fn dispatch(&self, _: &str) -> Dispatch {
         Dispatch::Fiber
-    }
-}
-
-impl Service for LateRaftService {
-    fn name(&self) -> &str {
-        "moon.Raft"
-    }
-
-    fn dispatch(&self, method: &str) -> Dispatch {
-        self.raft.get().map_or(Dispatch::Inline, |service| service.dispatch(method))
-    }
-
-    fn call(&self, cx: &CallContext, method: &str, payload: Bytes) -> Result<Bytes, Status> {
-        // Nodes ask for the protocol to measure the round trip, also before there is a cluster.
-        let is_accepted = method == "Protocol"
-            || self.roster.accepts(cx.metadata().get(START_METADATA).and_then(Start::decode));
-        match self.raft.get() {
-            Some(service) if is_accepted => service.call(cx, method, payload),
-            Some(_) => Err(Status::new(Code::Unavailable, "the start of the sender is not known here yet")),
-            None => Err(Status::new(Code::Unavailable, "the node does not take part in its cluster yet")),
-        }
     }
 }

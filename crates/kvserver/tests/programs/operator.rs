@@ -1,5 +1,5 @@
 //! An operator acts on real processes, rightly and wrongly, while a client writes: the short form
-//! of the simulation in `src/members/sim`. The seed chooses the order of the acts and their nodes.
+//! of the simulation in `raft_core::members`. The seed chooses the order of the acts and their nodes.
 //! `MOON_SEED=n` runs another one.
 
 use std::collections::BTreeSet;

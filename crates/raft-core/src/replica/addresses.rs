@@ -18,8 +18,7 @@
 //!
 //! Nodes advertise their addresses with the probes that measure the round trip. An address in each
 //! message would cost every write, and would not find a learner that has moved, which sends nothing
-//! unasked. kvserver uses the same address book. It confirms which process has a member's data
-//! directory.
+//! unasked. The agent confirms which process has a member's data directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -83,6 +82,13 @@ impl<A: Clone + PartialEq> AddressBook<A> {
     /// Returns the addresses of a node, in the order in which they are tried.
     pub(crate) fn addresses(&self, id: NodeId) -> Vec<A> {
         self.entries.get(&id).map(Entry::addresses).unwrap_or_default()
+    }
+
+    /// Returns all addresses, each with whether it is the configured one of its node.
+    pub(crate) fn all(&self) -> impl Iterator<Item = (NodeId, &A, bool)> {
+        self.entries
+            .iter()
+            .flat_map(|(id, entry)| entry.all().map(|it| (*id, it, entry.configured.as_ref() == Some(it))))
     }
 
     /// Replaces all addresses of a node but the further one.

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use super::Observer;
 use crate::core::{Config, NodeId};
+use crate::members::Occasion;
 use crate::snapshot::SnapshotStoreConfig;
+use crate::wal::WalConfig;
 
 /// Settings of one replica. Each limit says what happens when it is reached.
 #[derive(Clone, Debug)]
@@ -51,6 +53,9 @@ pub struct ReplicaConfig {
     pub max_command_bytes: usize,
     /// Bytes of commands that are given to the core as one proposal.
     pub max_merged_bytes: usize,
+    /// Lets a node without data vote, on the one occasion that its status names. After the loss of
+    /// a majority, that gives up the commands which only the lost directories had.
+    pub vote_without_data: Option<Occasion>,
     /// Sees every step of the core. `None` except in the simulator.
     pub observer: Option<Arc<dyn Observer>>,
 }
@@ -78,8 +83,15 @@ impl ReplicaConfig {
             max_pending_bytes: 256 << 20,
             max_command_bytes: 16 << 20,
             max_merged_bytes: 4 << 20,
+            vote_without_data: None,
             observer: None,
         }
+    }
+
+    /// The settings of the log, without the number of a new one.
+    pub(crate) fn wal(&self) -> WalConfig {
+        let ReplicaConfig { segment_bytes, fill_bytes, block_bytes, .. } = *self;
+        WalConfig { node: self.core.id, segment_bytes, fill_bytes, block_bytes, new_store_id: 0 }
     }
 
     /// Checks the fields.

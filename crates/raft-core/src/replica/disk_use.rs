@@ -71,7 +71,7 @@ impl<S: StateMachine> Replica<S> {
     /// Returns what the log and the snapshot in progress take of the disk. Does not block.
     pub fn disk_use(&self) -> DiskUse {
         let marks = self.shared.disk.marks.lock(|marks| *marks);
-        let obsolete = self.files.obsolete_log_bytes();
+        let obsolete = self.opened.get().map_or(0, |opened| opened.files.obsolete_log_bytes());
         let progress = |began: Began| {
             let bytes = self.shared.saved_bytes.load(Ordering::Relaxed).saturating_sub(began.saved_bytes);
             (bytes, time::now().saturating_duration_since(began.at))
@@ -115,7 +115,7 @@ impl<S: StateMachine> Replica<S> {
 
     /// Removes files that are kept only for followers, soon.
     pub fn release_files(&self, release: Release) {
-        let _ = self.events.send(ReplicaEvent::ReleaseFiles(release));
+        self.send(ReplicaEvent::ReleaseFiles(release));
     }
 }
 

@@ -17,6 +17,9 @@ pub enum ReplicaError {
     /// The state in the log does not fit the settings, or contradicts itself.
     #[error(transparent)]
     Core(#[from] ConfigError),
+    /// The node must not take part with this directory. The text says what to do.
+    #[error("{0}")]
+    Refused(String),
     /// The log could not be opened or written.
     #[error(transparent)]
     Wal(#[from] WalError),
@@ -35,7 +38,7 @@ pub enum ReplicaError {
     #[error("cannot start a thread of the replica: {0}")]
     Thread(io::Error),
     /// An invariant of the protocol does not hold. Continuing could lose data.
-    #[error("an invariant is broken: {}", .0.message)]
+    #[error("an invariant is broken: {}{}", .0.message, if .0.is_overruled() { OVERRULED } else { "" })]
     Invariant(Invariant),
     /// This part of the replica panicked, or code of the application that it called.
     /// [`ReplicaStatus::stopped`](super::ReplicaStatus::stopped) has the message of the panic.
@@ -43,9 +46,11 @@ pub enum ReplicaError {
     Panicked(&'static str),
 }
 
+/// Advice for a node whose cluster has gone on without its entries.
+const OVERRULED: &str = ". To go on, move this directory away, keep it, and start the node without data";
+
 impl ReplicaError {
-    /// Whether the log or the snapshot that it names is damaged or missing. The data can then come
-    /// from other nodes, see [`set_aside`](super::set_aside).
+    /// Whether the log or the snapshot that it names is damaged or missing.
     pub fn is_damage(&self) -> bool {
         match self {
             ReplicaError::Wal(error) => error.is_corruption(),

@@ -55,7 +55,7 @@ pub(super) enum ReplicaEvent<O> {
     /// Transfer the leadership, for a client that waits for the result.
     TransferTo(TransferRequest),
     /// A client requests a change of the members.
-    ChangeMembers(ChangeRequest),
+    ChangeMembers(Box<ChangeRequest>),
     /// Start an election now.
     Campaign,
 }

@@ -1,7 +1,7 @@
 //! The handle of a replica, for clients and transports. `start.rs` makes it.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -9,12 +9,13 @@ use fiber_rpc::CallContext;
 use fiber_rpc::trace::{OpenSpan, SpanKind, SpanSink};
 use fiber_runtime::sync::channel::{RecvTimeoutError, SendTimeoutError, Sender};
 use fiber_runtime::sync::oneshot;
-use fiber_runtime::{FiberBuilder, time};
+use fiber_runtime::time;
 
 use crate::core::{
-    Body, Core, Entry, EntryId, Index, Member, Membership, Message, NodeId, PROTOCOL, Role, Term,
+    Body, Core, Entry, EntryId, Index, Membership, Message, NodeId, Role, Term, TransferRefused,
 };
-use crate::snapshot::{SnapshotAck, SnapshotChunk};
+use crate::members::Inquirer;
+use crate::snapshot::{ChunkRefusal, SnapshotAck, SnapshotChunk};
 use crate::wal::Identity;
 
 use super::appender::Outcome;
@@ -22,23 +23,15 @@ use super::config::ReplicaConfig;
 use super::error::{ProposeError, ReadError, ReplicaError};
 use super::event::{Commands, Delivery, OnOutcome, Proposal, ProposalReply, ReplicaEvent};
 use super::history::Files;
-use super::members::{ChangeError, ChangeRequest, Successor, TransferError, TransferRequest};
+use super::members::{Successor, TransferError, TransferRequest};
 use super::pending::Admission;
+use super::roster::Roster;
 use super::shared::Shared;
 use super::snapshots::SnapshotFiles;
 use super::state_machine::StateMachine;
 use super::status::ReplicaStatus;
 use super::traces::{self, EntryTrace};
 use super::transport::Transport;
-
-/// How long a node may take to answer which protocol its program knows.
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Round trips that the question may take in addition: it may need a new connection.
-const ASK_ROUND_TRIPS: u32 = 6;
-
-/// Pause before a node that did not answer is asked again.
-const ASK_PAUSE: Duration = Duration::from_millis(20);
 
 /// How long [`Replica::stop`] waits for the log.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -110,17 +103,26 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Replica<S: StateMachine> {
     pub(super) shared: Arc<Shared>,
     pub(super) config: Arc<ReplicaConfig>,
-    pub(super) identity: Arc<Identity>,
-    pub(super) incarnation: u64,
     pub(super) events: Sender<ReplicaEvent<S::Output>>,
-    pub(super) snapshots: Arc<dyn SnapshotFiles>,
-    pub(super) files: Arc<dyn Files>,
+    /// Empty while the node waits for the others before it opens its log.
+    pub(super) opened: Arc<OnceLock<Opened>>,
+    /// `None` if the transport cannot ask the other nodes.
+    pub(super) guard: Option<(Arc<Roster>, Arc<dyn Inquirer>)>,
     pub(super) transport: Arc<dyn Transport>,
     /// The receiver of the spans of traced commands.
     pub(super) spans: Option<Arc<dyn SpanSink>>,
     /// See [`Replica::with_forwarding`].
     pub(super) forwards: bool,
-    pub(super) _last: Arc<StopWhenDropped>,
+    /// `None` in the handle of the agent, which must not keep the node running.
+    pub(super) _last: Option<Arc<StopWhenDropped>>,
+}
+
+/// The directory of a replica whose log is open.
+pub(super) struct Opened {
+    pub(super) identity: Arc<Identity>,
+    pub(super) incarnation: u64,
+    pub(super) snapshots: Box<dyn SnapshotFiles>,
+    pub(super) files: Box<dyn Files>,
 }
 
 impl<S: StateMachine> Clone for Replica<S> {
@@ -128,11 +130,9 @@ impl<S: StateMachine> Clone for Replica<S> {
         Replica {
             shared: self.shared.clone(),
             config: self.config.clone(),
-            identity: self.identity.clone(),
-            incarnation: self.incarnation,
             events: self.events.clone(),
-            snapshots: self.snapshots.clone(),
-            files: self.files.clone(),
+            opened: self.opened.clone(),
+            guard: self.guard.clone(),
             transport: self.transport.clone(),
             spans: self.spans.clone(),
             forwards: self.forwards,
@@ -199,7 +199,7 @@ impl<S: StateMachine> Replica<S> {
         bytes: usize,
         mut lengths: impl Iterator<Item = usize>,
     ) -> Result<Admission, ProposeError> {
-        self.refuse_proposal_at_witness()?;
+        self.refuse_proposal_without_state()?;
         let limit = self.config.max_command_bytes;
         if bytes > limit
             && let Some(bytes) = lengths.find(|&bytes| bytes > limit)
@@ -256,7 +256,7 @@ impl<S: StateMachine> Replica<S> {
     }
 
     pub(super) fn read_here(&self, deadline: Instant) -> Result<Index, ReadError> {
-        self.refuse_read_at_witness()?;
+        self.refuse_read_without_state()?;
         let _span = self.span("raft read");
         if let Some(index) = self.shared.immediate_read_index() {
             self.shared.count_reads(1);
@@ -348,6 +348,9 @@ impl<S: StateMachine> Replica<S> {
     }
 
     fn deliver_with(&self, messages: Vec<Message>, spans: Vec<(Index, OpenSpan)>) {
+        if !self.is_open() {
+            return;
+        }
         let Err(mut messages) = self.shared.set_aside(messages) else { return };
         self.shared.disk.drop_paused(&mut messages);
         let count = messages.len() as u64;
@@ -364,12 +367,37 @@ impl<S: StateMachine> Replica<S> {
 
     /// Receives a piece of a snapshot from a leader and stores it. Blocks the calling fiber only.
     pub fn deliver_chunk(&self, chunk: SnapshotChunk) -> SnapshotAck {
-        self.shared.stop_on_panic("snapshot-receive", || self.snapshots.receive(chunk))
+        let Some(opened) = self.opened.get() else { return SnapshotAck::Refused(ChunkRefusal::Unavailable) };
+        self.shared.stop_on_panic("snapshot-receive", || opened.snapshots.receive(chunk))
     }
 
     /// Returns the status of the node now. Works after the node has stopped, too.
     pub fn status(&self) -> ReplicaStatus {
-        self.shared.status()
+        ReplicaStatus {
+            situation: self.roster().and_then(|roster| roster.situation()),
+            ..self.shared.status()
+        }
+    }
+
+    /// Whether the log is open. A node with an empty or damaged directory first asks the others.
+    /// Until then it knows no members and no leader, and its status says what it waits for.
+    #[inline]
+    pub fn is_open(&self) -> bool {
+        self.opened.get().is_some()
+    }
+
+    /// What the node knows about its place in the cluster. `None` if its transport has no
+    /// [`Transport::inquirer`].
+    pub fn roster(&self) -> Option<&Arc<Roster>> {
+        self.guard.as_ref().map(|(roster, _)| roster)
+    }
+
+    /// Queues an event that needs no answer. Drops it while the log is not open.
+    pub(super) fn send(&self, event: ReplicaEvent<S::Output>) {
+        if self.is_open() {
+            // An error means that the replica has stopped.
+            let _ = self.events.send(event);
+        }
     }
 
     /// Whether this node may serve clients. Since its start it must have applied everything that
@@ -391,15 +419,15 @@ impl<S: StateMachine> Replica<S> {
         self.shared.last_entry()
     }
 
-    /// The random number that identifies this node's data directory.
+    /// The random number that identifies this node's data directory; 0 until the log is open.
     pub fn incarnation(&self) -> u64 {
-        self.incarnation
+        self.opened.get().map_or(0, |opened| opened.incarnation)
     }
 
     /// The cluster ID, see [`Membership::cluster`]. It is 0 until this node has applied a list of
     /// members with an ID.
     pub fn cluster(&self) -> u64 {
-        match self.identity.members.cluster() {
+        match self.identity().members.cluster() {
             0 => self.shared.cluster(),
             number => number,
         }
@@ -407,7 +435,8 @@ impl<S: StateMachine> Replica<S> {
 
     /// The owner of the directory, as recorded in the log.
     pub fn identity(&self) -> &Identity {
-        &self.identity
+        static UNKNOWN: LazyLock<Identity> = LazyLock::new(Identity::default);
+        self.opened.get().map_or_else(|| &*UNKNOWN, |opened| &opened.identity)
     }
 
     /// The ID of this node.
@@ -422,13 +451,13 @@ impl<S: StateMachine> Replica<S> {
 
     /// Takes a snapshot soon, regardless of the settings.
     pub fn trigger_snapshot(&self) {
-        let _ = self.events.send(ReplicaEvent::TriggerSnapshot);
+        self.send(ReplicaEvent::TriggerSnapshot);
     }
 
     /// Transfers the leadership to `to`, if this node leads and `to` keeps up (thesis §3.10). The
     /// status shows whether it succeeds.
     pub fn transfer_leadership(&self, to: NodeId) {
-        let _ = self.events.send(ReplicaEvent::Transfer(to));
+        self.send(ReplicaEvent::Transfer(to));
     }
 
     /// Transfers the leadership to `to` and waits until it leads.
@@ -456,6 +485,9 @@ impl<S: StateMachine> Replica<S> {
     }
 
     fn transfer(&self, to: Successor, deadline: Instant) -> Result<(), TransferError> {
+        if !self.is_open() {
+            return Err(TransferError::Refused(TransferRefused::NotLeader { leader: None }));
+        }
         let (reply, client) = oneshot::channel();
         let event = ReplicaEvent::TransferTo(TransferRequest { to, deadline, reply });
         match self.events.send_until(event, deadline) {
@@ -473,75 +505,13 @@ impl<S: StateMachine> Replica<S> {
         self.shared.members()
     }
 
-    /// Changes the members with `edit`, and waits until the new list is in effect and committed.
-    /// This node must lead. `edit` may be called several times, with the newest list, and any set
-    /// may become any other. A learner with [`Member::promote`] becomes a voter automatically when
-    /// it has caught up. A leader that is removed transfers the leadership first. Must be called in
-    /// a fiber.
-    ///
-    /// # Errors
-    /// [`ChangeError::OutcomeUnknown`], or why nothing was changed.
-    pub fn change_members(
-        &self,
-        edit: impl Fn(&mut Membership) + Send + 'static,
-        deadline: Instant,
-    ) -> Result<Arc<Membership>, ChangeError> {
-        let protocols = self.ask_protocols(&edit, deadline);
-        let (reply, client) = oneshot::channel();
-        let request = ChangeRequest { edit: Box::new(edit), protocols, deadline, reply };
-        match self.events.send_until(ReplicaEvent::ChangeMembers(request), deadline) {
-            Ok(()) => {}
-            Err(SendTimeoutError::Timeout(_)) => return Err(ChangeError::Busy),
-            Err(SendTimeoutError::Closed(_)) => return Err(ChangeError::Stopped),
-        }
-        client.recv().unwrap_or(Err(ChangeError::OutcomeUnknown { reason: "the replica stopped" }))
-    }
-
-    /// Asks members for the protocol that their programs know: those whose recorded one is too old
-    /// for the list that `edit` makes, and all before the first zone or witness. Nodes without an
-    /// answer are left out.
-    fn ask_protocols(&self, edit: &dyn Fn(&mut Membership), deadline: Instant) -> Vec<(NodeId, u16)> {
-        let members = self.members();
-        let mut target = Membership::clone(&members);
-        if !target.is_joint() {
-            self.shared.stop_on_panic("change-members", || edit(&mut target));
-        }
-        let removed = members.members().iter().filter(|member| target.get(member.id).is_none());
-        let needed = target.needed_protocol();
-        let is_asked = |member: &&Member| member.protocol < needed || members.needed_protocol() < needed;
-        let unknown: Vec<Member> = target.members().iter().chain(removed).filter(is_asked).cloned().collect();
-        let timeout = ASK_TIMEOUT + self.longest_round_trip() * ASK_ROUND_TRIPS;
-        let (id, deadline) = (self.id(), deadline.min(time::now() + timeout));
-        let ask = |member: Member| {
-            let transport = self.transport.clone();
-            let shared = self.shared.clone();
-            FiberBuilder::new().name("ask-protocol").spawn(move || {
-                let protocol = match member.id {
-                    own if own == id => PROTOCOL,
-                    _ => loop {
-                        let ask = || transport.protocol(id, &member, deadline);
-                        match shared.stop_on_panic("ask-protocol", ask) {
-                            Ok(protocol) => break protocol,
-                            // The node may be about to start.
-                            Err(_) if time::now() + ASK_PAUSE < deadline => time::sleep(ASK_PAUSE),
-                            Err(_) => return None,
-                        }
-                    },
-                };
-                Some((member.id, protocol))
-            })
-        };
-        let asked: Vec<_> = unknown.into_iter().map(ask).collect();
-        asked.into_iter().filter_map(|asked| asked.join().ok().flatten()).collect()
-    }
-
     /// Starts an election now. For tests and operators.
     pub fn campaign(&self) {
-        let _ = self.events.send(ReplicaEvent::Campaign);
+        self.send(ReplicaEvent::Campaign);
     }
 
     /// Waits until the node has stopped. Returns the error if it was not asked to stop: its log
-    /// failed, or an invariant is broken. The process should exit then.
+    /// failed, its directory is refused, or an invariant is broken. The process should exit then.
     pub fn wait_fatal(&self) -> Option<Arc<ReplicaError>> {
         self.shared.wait_end()
     }
@@ -556,6 +526,7 @@ impl<S: StateMachine> Replica<S> {
     /// its directory stays locked until the disk has answered or the process has ended.
     pub fn stop_until(self, deadline: Instant) -> bool {
         self.shared.stop();
+        self.roster().inspect(|roster| roster.stop());
         let is_closed = self.shared.running.wait_until(deadline);
         if !is_closed {
             tracing::warn!(id = %self.id(), "the disk does not answer, or the state machine hangs; the replica stops without it");

@@ -49,7 +49,8 @@ impl<S: StateMachine> Replica<S> {
         if index < self.shared.restored.load(Ordering::SeqCst) {
             return Ok(None);
         }
-        let Some(mut entries) = self.files.entries(index + 1)? else { return Ok(None) };
+        let Some(opened) = self.opened.get() else { return Ok(None) };
+        let Some(mut entries) = opened.files.entries(index + 1)? else { return Ok(None) };
         entries.truncate((applied - index) as usize);
         Ok(Some(entries))
     }
@@ -58,7 +59,7 @@ impl<S: StateMachine> Replica<S> {
     /// them. They are given up when they take more than `max_bytes` of the disk, when the disk is
     /// full, and at a restart. Each call replaces the one before.
     pub fn hold_log_after(&self, index: Index, max_bytes: u64) {
-        self.files.hold_after(index, max_bytes);
+        self.opened.get().inspect(|opened| opened.files.hold_after(index, max_bytes));
     }
 
     /// The last entry of the newest durable snapshot; zero without one.
@@ -71,7 +72,9 @@ impl<S: StateMachine> Replica<S> {
     /// # Errors
     /// There is none, a newer one has just replaced it, or it cannot be read.
     pub fn open_snapshot(&self) -> Result<SnapshotCopy, SnapshotError> {
-        self.files.snapshot(self.newest_snapshot())
+        let missing = || SnapshotError::Missing { id: EntryId::default(), dir: self.config.dir.clone() };
+        let opened = self.opened.get().ok_or_else(missing)?;
+        opened.files.snapshot(self.newest_snapshot())
     }
 }
 

@@ -34,8 +34,11 @@ pub enum ChangeError {
     /// Nothing was changed: no allowed change leads to the requested list.
     #[error(transparent)]
     Impossible(#[from] MembershipError),
-    /// Nothing was changed: a program of an earlier release would ignore the change and could lead
-    /// with the old members, or it does not know zones or witnesses.
+    /// Nothing was changed: the change would stop or weaken the cluster. The text says why.
+    #[error("{0}")]
+    Unsafe(String),
+    /// Nothing was changed: a new node does not answer, or the program of a member would ignore the
+    /// change, or does not know zones or witnesses.
     #[error(
         "node {0} runs a release that cannot change members or record zones or witnesses, or does not answer. Start it with this release, or remove it"
     )]
@@ -82,16 +85,16 @@ pub enum TransferError {
     Stopped,
 }
 
-/// The edit of the list of members.
-pub(super) type Edit = Box<dyn Fn(&mut Membership) + Send>;
-
 /// The request of a client to change the members.
 pub(super) struct ChangeRequest {
-    pub(super) edit: Edit,
+    /// The list against which `target` was checked.
+    pub(super) base: Arc<Membership>,
+    pub(super) target: Membership,
     /// The protocols that the programs of members know, see [`Member::protocol`].
     pub(super) protocols: Vec<(NodeId, u16)>,
     pub(super) deadline: Instant,
-    pub(super) reply: oneshot::Sender<Result<Arc<Membership>, ChangeError>>,
+    /// Gets `None` if another list than `base` is in effect.
+    pub(super) reply: oneshot::Sender<Result<Option<Arc<Membership>>, ChangeError>>,
 }
 
 /// The request of a client to transfer the leadership.
@@ -196,7 +199,7 @@ impl MembershipDriver {
         }
         if let Some(learner) = self.promoter.ready(core, transport, now) {
             // If the core refuses it now, the next round tries again.
-            let _ = change(core, id, &|members| promote(members, learner), &[]);
+            let _ = change(core, id, &promoted(core.membership(), learner), &[]);
         }
         self.preference.work(core, transport, now);
         self.publish(core, shared, transport, now);
@@ -229,38 +232,32 @@ impl MembershipDriver {
     }
 }
 
-/// Makes a learner a voter.
-fn promote(members: &mut Membership, id: NodeId) {
-    if let Some(member) = members.get(id).filter(|member| !member.votes()) {
-        let mut member = member.clone().with(Standing::Voter);
-        member.promote = false;
-        members.set(member);
+/// Returns the members with a learner as a voter.
+fn promoted(members: &Membership, id: NodeId) -> Membership {
+    let mut next = members.clone();
+    if let Some(member) = members.get(id) {
+        next.set(Member { standing: Standing::Voter, promote: false, ..member.clone() });
     }
+    next
 }
 
-/// Lets the core append the list that `edit` makes of the members, or the first step to it. `None`
-/// if there is nothing to change.
+/// Lets the core append `target`, or the first step to it. `None` if there is nothing to change.
 fn change(
     core: &mut Core,
     id: NodeId,
-    edit: &dyn Fn(&mut Membership),
+    target: &Membership,
     protocols: &[(NodeId, u16)],
 ) -> Result<Option<EntryId>, ChangeError> {
     let now = core.membership();
     if core.role() != Role::Leader {
         return Err(ChangeError::Refused(ChangeRefused::NotLeader { leader: core.leader() }));
     }
-    if now.is_joint() {
-        return Err(ChangeError::Busy);
-    }
-    let mut target = now.clone();
-    edit(&mut target);
-    if target == *now {
+    if target == now {
         return Ok(None);
     }
     let stays = target.get(id).is_some_and(Member::votes);
     // A leader transfers the leadership while the membership is joint, and not after its removal.
-    let mut next = if stays { now.towards(&target) } else { now.enter(&target, true) }?;
+    let mut next = if stays { now.towards(target) } else { now.enter(target, true) }?;
     for (id, protocol) in protocols {
         next.set_protocol(*id, *protocol);
     }
@@ -274,7 +271,7 @@ fn change(
     })
 }
 
-type Changed = Option<Result<Arc<Membership>, ChangeError>>;
+type Changed = Option<Result<Option<Arc<Membership>>, ChangeError>>;
 
 /// Starts a change if that is possible now. Returns the result if there is one already.
 fn begin_change(
@@ -283,15 +280,16 @@ fn begin_change(
     request: &ChangeRequest,
     appended: &mut Option<EntryId>,
 ) -> Changed {
-    match change(core, id, &*request.edit, &request.protocols) {
+    if *core.membership() != *request.base {
+        return Some(Ok(None));
+    }
+    match change(core, id, &request.target, &request.protocols) {
         Ok(Some(entry)) => {
             *appended = Some(entry);
             None
         }
         // The list is as requested, but may still be cut off.
-        Ok(None) if core.commit_index() >= core.members_index() => {
-            Some(Ok(Arc::new(core.membership().clone())))
-        }
+        Ok(None) if core.commit_index() >= core.members_index() => Some(Ok(Some(request.base.clone()))),
         Ok(None) | Err(ChangeError::Busy) => None,
         Err(error) => Some(Err(error)),
     }
@@ -315,7 +313,7 @@ fn change_ended(core: &Core, id: NodeId, entry: EntryId) -> Changed {
     // A removed node may not be notified of the end. The change is certain as soon as its first
     // entry is committed.
     let is_certain = core.commit_index() >= entry.index && (is_over || !stays);
-    is_certain.then(|| Ok(Arc::new(members.clone())))
+    is_certain.then(|| Ok(Some(Arc::new(members.clone()))))
 }
 
 /// Why it is of no use to wait for a successor.

@@ -16,6 +16,9 @@
 //!
 //! The apply fiber has a thread of its own by default, see [`Prepared::applies_on_workers`].
 //!
+//! A further fiber, the agent, carries out the rules of [`members`](crate::members). It opens an
+//! empty or damaged directory only when the other nodes have said that this is safe.
+//!
 //! Only the end of the log is in memory. Older entries are read from disk when they are needed
 //! (`evicted`).
 //!
@@ -80,8 +83,10 @@ mod state_machine;
 mod status;
 mod transport;
 
+mod agent;
 mod appender;
 mod apply;
+mod changes;
 mod disk_use;
 mod event;
 mod evicted;
@@ -96,9 +101,11 @@ mod members;
 mod owner;
 mod pending;
 mod preference;
+mod prepared;
 mod promoter;
 mod reads;
 mod results;
+mod roster;
 mod schedule;
 mod snapshot_health;
 mod snapshots;
@@ -145,14 +152,16 @@ pub use loading::{LoadProgress, LoadStage, Loading};
 pub use members::{ChangeError, TransferError};
 pub use observer::Observer;
 pub use origin::Origin;
+pub use prepared::Prepared;
 pub use reads::{ReadMessage, ReadPoint};
 pub use repair::set_aside;
+pub use roster::Roster;
 pub use rpc::{RaftService, RpcTransport};
 pub use snapshot_health::{SnapshotCheck, SnapshotFailures};
-pub use start::Prepared;
 pub use state_machine::{FrozenState, StateMachine};
 pub use status::{ReplicaCounters, ReplicaStatus};
 pub use stopped::{ReadOnly, Stopped};
+pub use storage::has_data;
 pub use traces::EntryTrace;
 pub use transport::{Dropped, Forwarded, Transport, TransportError};
 pub use witness::Witness;

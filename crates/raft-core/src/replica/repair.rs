@@ -1,9 +1,8 @@
 //! Moves damaged data aside, so that a node can get its data back from the others.
 //!
 //! From a damaged log, the votes and the acknowledgements of the node are not known for certain. So
-//! the node continues like one with an empty disk: with an [`Origin`](super::Origin) that names the
-//! last term of forgotten votes. This needs other nodes that have their data. The operator must
-//! restore the files of a single node.
+//! the node continues like one with an empty disk. This needs other nodes that have their data. The
+//! operator must restore the files of a single node.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,9 +14,8 @@ use crate::wal::Disk;
 const PARTS: [&str; 2] = ["wal", "snapshots"];
 
 /// Moves log and snapshots of the directory `dir` into a new directory in it, and returns that:
-/// `damaged-1`, or the next free number. The next start finds no data. Call it after an error for
-/// which [`ReplicaError::is_damage`](super::ReplicaError::is_damage) is true, and only if other
-/// nodes have the data.
+/// `damaged-1`, or the next free number. The next start finds no data. A replica does that by
+/// itself with damaged files. Call it only if other nodes have the data.
 ///
 /// # Errors
 /// Errors of the file system. It may be called again.

@@ -131,8 +131,6 @@ impl Shared {
         id: NodeId,
         is_witness: bool,
         gauge: Gauge,
-        applied: Index,
-        members: &Membership,
         progress: LoadProgress,
         nudge: Box<dyn Fn() + Send + Sync>,
     ) -> Shared {
@@ -142,7 +140,7 @@ impl Shared {
             term: 0,
             leader: None,
             commit_index: 0,
-            applied_index: applied,
+            applied_index: 0,
             last_log_index: 0,
             persisted_index: 0,
             snapshot_index: 0,
@@ -154,13 +152,14 @@ impl Shared {
             counters: ReplicaCounters::default(),
             pending_commands: 0,
             stopped: None,
+            situation: None,
             peers: Vec::new(),
         };
         Shared {
             is_witness,
             wanted_snapshot: AtomicU64::new(0),
             persisted: AtomicU64::new(0),
-            applied: AtomicU64::new(applied),
+            applied: AtomicU64::new(0),
             awaits_applied: AtomicBool::new(true),
             lease_until: Numbers::new(),
             commit_index: Numbers::new(),
@@ -194,18 +193,27 @@ impl Shared {
             disk: DiskState::default(),
             apply_position: AtomicU64::new(0),
             newest_snapshot: Spin::default(),
-            restored: AtomicU64::new(applied),
+            restored: AtomicU64::new(0),
             gauge: Arc::new(gauge),
             runtime: Handle::current(),
             running: WaitGroup::new(),
             status: Spin::new(status),
             leader_changed: Notify::new(),
-            cluster: AtomicU64::new(members.cluster()),
-            members: Copies::new(members),
+            cluster: AtomicU64::new(0),
+            members: Copies::new(&Membership::default()),
             wal: Spin::new(WalStats::default()),
             ending: Spin::new(Ending::default()),
             nudge,
         }
+    }
+
+    /// Sets the snapshot with which the log begins, and the members there.
+    pub(super) fn begin_at(&self, snapshot: EntryId, members: &Membership) {
+        self.applied.store(snapshot.index, Ordering::SeqCst);
+        self.restored.store(snapshot.index, Ordering::SeqCst);
+        self.newest_snapshot.lock(|newest| *newest = snapshot);
+        self.set_cluster(members.cluster());
+        self.set_members(members);
     }
 
     /// Makes the owner check the marks. Cheap if a nudge is queued already.

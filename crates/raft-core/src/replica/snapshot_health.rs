@@ -60,10 +60,8 @@ impl<S: StateMachine> Replica<S> {
     pub fn check_snapshot(&self, check: SnapshotCheck) -> Result<(), SnapshotError> {
         let newest = || self.shared.newest_snapshot.lock(|newest| *newest);
         let id = newest();
-        if id.index == 0 {
-            return Ok(());
-        }
-        let result = self.shared.stop_on_panic("snapshot-check", || self.snapshots.check(id, check));
+        let Some(opened) = self.opened.get().filter(|_| id.index > 0) else { return Ok(()) };
+        let result = self.shared.stop_on_panic("snapshot-check", || opened.snapshots.check(id, check));
         if newest() != id {
             // The file may have been pruned meanwhile.
             return Ok(());

@@ -42,6 +42,8 @@ pub struct ReplicaStatus {
     pub pending_commands: usize,
     /// Why the replica stopped, if it did.
     pub stopped: Option<String>,
+    /// What the node waits for, and what an operator can do about it.
+    pub situation: Option<String>,
     /// As a leader: the other members.
     pub peers: Vec<PeerStatus>,
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::core::{ConfigError, EntryKind, Index, Membership};
 use crate::snapshot::SnapshotStore;
-use crate::wal::{Disk, Evicted, Identity, Recovered, Wal, WalConfig, WalError, twice};
+use crate::wal::{Disk, Evicted, Identity, Recovered, Wal, WalConfig, WalError, is_damage, twice};
 
 use super::config::ReplicaConfig;
 use super::error::ReplicaError;
@@ -20,12 +20,11 @@ use super::state_machine::StateMachine;
 const WITNESS_REUSED_BYTES: u64 = 256 << 20;
 
 /// The state that was found in storage.
-pub(super) struct Storage<S, D: Disk> {
+pub(super) struct Storage<D: Disk> {
     pub(super) wal: Wal<D>,
     pub(super) recovered: Recovered,
     pub(super) evicted: Evicted,
     pub(super) store: Arc<SnapshotStore<D>>,
-    pub(super) machine: S,
     /// See [`StateMachine::durable_index`]. A witness needs no entry, so it has the highest index.
     pub(super) durable: Index,
     /// The members at the newest snapshot, or at the beginning of the log.
@@ -34,23 +33,32 @@ pub(super) struct Storage<S, D: Disk> {
     pub(super) snapshot_bytes: u64,
 }
 
+/// Whether a node has, or had, data in its directory. The directory of snapshots is made after the
+/// log is durable. Blocks the thread.
+///
+/// # Errors
+/// Errors of the file system that are no damage.
+pub fn has_data<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
+    let has = |name: &str, is_data: fn(Vec<String>) -> bool| match disk.list(&dir.join(name)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        // The log reports the damage when it is opened.
+        Err(error) if is_damage(&error) => Ok(true),
+        names => names.map(is_data),
+    };
+    Ok(has("wal", |names| names.iter().any(|name| name.ends_with(".wal")))? || has("snapshots", |_| true)?)
+}
+
 /// Opens the storage of a node, and keeps about `log_memory` bytes of its committed entries. Blocks
 /// the thread.
 pub(super) fn open<S: StateMachine, D: Disk>(
     config: &ReplicaConfig,
     origin: &Origin,
-    mut machine: S,
+    machine: &mut S,
     disk: Arc<D>,
     log_memory: u64,
     progress: &LoadProgress,
-) -> Result<Storage<S, D>, ReplicaError> {
-    let wal_config = WalConfig {
-        node: config.core.id,
-        segment_bytes: config.segment_bytes,
-        fill_bytes: config.fill_bytes,
-        block_bytes: config.block_bytes,
-        new_store_id: if origin.incarnation == 0 { fiber_runtime::random() } else { origin.incarnation },
-    };
+) -> Result<Storage<D>, ReplicaError> {
+    let wal_config = WalConfig { new_store_id: origin.incarnation, ..config.wal() };
     let (wal_dir, snapshot_dir) = (config.dir.join("wal"), config.dir.join("snapshots"));
     refuse_missing_log(&*disk, &wal_dir, &snapshot_dir)?;
     // Snapshots that the log does not name are kept: if the log has lost its end, one of them may
@@ -65,7 +73,7 @@ pub(super) fn open<S: StateMachine, D: Disk>(
         origin::check_cluster(&config.dir, origin, identity)?;
         let mut present = identity.map_or(origin.founders(), Identity::founders);
         if let Some(id) = recovered.snapshot.as_ref().map(|meta| meta.last) {
-            let named = snapshots::restore(&store, id, &mut machine, durable, progress)?;
+            let named = snapshots::restore(&store, id, machine, durable, progress)?;
             present = if named.is_empty() { present } else { named };
             if !is_witness {
                 machine.applied(id.index.max(durable));
@@ -73,7 +81,7 @@ pub(super) fn open<S: StateMachine, D: Disk>(
             snapshot_bytes = store.file(id)?.bytes();
         }
         let (_, latest) = members_after(evicted, &present)?;
-        origin::check_members(&config.dir, config.core.id, origin, identity, &latest, recovered)?;
+        origin::check_version(&config.dir, config.core.id, origin, &latest, recovered)?;
         members = Some(present);
         Ok::<(), ReplicaError>(())
     };
@@ -95,7 +103,7 @@ pub(super) fn open<S: StateMachine, D: Disk>(
         // disk needs the room.
         wal.compact(meta)?;
     }
-    Ok(Storage { wal, recovered, evicted, store: Arc::new(store), machine, durable, members, snapshot_bytes })
+    Ok(Storage { wal, recovered, evicted, store: Arc::new(store), durable, members, snapshot_bytes })
 }
 
 /// Returns the members at the last evicted entry, and the index since which they are in effect.
@@ -123,10 +131,14 @@ fn refuse_state_ahead<D: Disk>(
     if durable <= last || store.list().is_ok_and(|files| files.iter().any(|id| id.index >= durable)) {
         return Ok(());
     }
-    Err(ReplicaError::Config(format!(
+    Err(state_ahead(durable, last))
+}
+
+pub(super) fn state_ahead(durable: Index, last: Index) -> ReplicaError {
+    ReplicaError::Config(format!(
         "the state machine has applied entry {durable}, but the log ends at entry {last}. Start with the \
          directory that belongs to this state, or with an empty state"
-    )))
+    ))
 }
 
 /// Returns the number of the cluster, if it got one after this log began. `members` are those
@@ -153,4 +165,28 @@ fn refuse_missing_log<D: Disk>(disk: &D, wal_dir: &Path, snapshot_dir: &Path) ->
     }
     let expected = format!("a log, since {} exists", snapshot_dir.display());
     Err(WalError::corrupt(wal_dir, 0, expected, "none"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wal::RealDisk;
+
+    #[test]
+    fn a_directory_has_data_as_soon_as_its_log_is_durable_and_until_all_of_it_is_gone() {
+        let has_data_with = |paths: &[&str]| {
+            let dir = tempfile::tempdir().unwrap();
+            for path in paths.iter().map(|path| dir.path().join(path)) {
+                std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+                std::fs::write(path, "").unwrap();
+            }
+            has_data(&RealDisk, dir.path()).unwrap()
+        };
+        assert!(has_data_with(&["wal/0000000000000001.wal"]));
+        assert!(!has_data_with(&["wal/LOCK", "wal/0000000000000001.tmp"]));
+        assert!(
+            has_data_with(&["wal/LOCK", "snapshots/a"]) && has_data_with(&["snapshots/a"]),
+            "the log is lost"
+        );
+    }
 }

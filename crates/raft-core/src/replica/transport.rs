@@ -1,12 +1,14 @@
 //! The connection between replicas, as the replica uses it.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_rpc::Target;
 
 use crate::core::{Index, Member, Membership, Message, NodeId};
+use crate::members::Inquirer;
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 use crate::wal::Identity;
 
@@ -95,6 +97,13 @@ pub trait Transport: Send + Sync + 'static {
     fn forward(&self, request: Forwarded, deadline: Instant) -> Result<Index, ForwardError> {
         let _ = (request, deadline);
         Err(ForwardError::Unsupported)
+    }
+
+    /// The way to ask the other nodes about their directories. By default `None`: a replica then
+    /// takes an empty directory for a first start, so its program must never start it with one
+    /// after a loss, unless with an [`Origin::forgotten_term`](super::Origin::forgotten_term).
+    fn inquirer(self: Arc<Self>) -> Option<Arc<dyn Inquirer>> {
+        None
     }
 
     /// Sets the sender of the messages, before the first one is sent. A transport between processes

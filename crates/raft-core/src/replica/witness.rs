@@ -60,12 +60,20 @@ impl<S: StateMachine> Replica<S> {
         self.shared.is_witness
     }
 
-    pub(super) fn refuse_proposal_at_witness(&self) -> Result<(), ProposeError> {
-        if self.is_witness() { Err(ProposeError::NotLeader { leader: self.other_leader() }) } else { Ok(()) }
+    pub(super) fn refuse_proposal_without_state(&self) -> Result<(), ProposeError> {
+        if self.is_witness() || !self.is_open() {
+            Err(ProposeError::NotLeader { leader: self.other_leader() })
+        } else {
+            Ok(())
+        }
     }
 
-    pub(super) fn refuse_read_at_witness(&self) -> Result<(), ReadError> {
-        if self.is_witness() { Err(ReadError::NotLeader { leader: self.other_leader() }) } else { Ok(()) }
+    pub(super) fn refuse_read_without_state(&self) -> Result<(), ReadError> {
+        if self.is_witness() || !self.is_open() {
+            Err(ReadError::NotLeader { leader: self.other_leader() })
+        } else {
+            Ok(())
+        }
     }
 
     fn other_leader(&self) -> Option<NodeId> {

@@ -310,7 +310,7 @@ impl<M: SimMachine> SimCluster<M> {
             let transport: Arc<dyn Transport> = Arc::new(End { network, addresses, node });
             let (config, disk) = (config.clone(), Arc::new(self.disk(node)));
             let replica = group.spawn(move || {
-                Replica::prepare_within(origin, config, machine, disk, Default::default(), log_memory)?
+                crate::replica::Prepared::new(origin, config, machine, disk, Default::default(), log_memory)?
                     .start(transport)
             });
             match replica.join() {

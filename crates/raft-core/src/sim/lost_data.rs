@@ -137,16 +137,9 @@ impl<M: SimMachine> SimCluster<M> {
             Loss::Configuration => {
                 let mut foreign = known.clone();
                 "another".clone_into(&mut foreign.cluster);
-                let mut edited = known.clone();
-                edited.configured = self.ids()[1..].to_vec();
-                for origin in [foreign, edited] {
-                    if let Ok(replica) = start(origin)? {
-                        replica.stop();
-                        self.report(
-                            "directories are refused",
-                            format!("node {node} starts with another list"),
-                        );
-                    }
+                if let Ok(replica) = start(foreign)? {
+                    replica.stop();
+                    self.report("directories are refused", format!("node {node} starts in another cluster"));
                 }
                 start(known)
             }

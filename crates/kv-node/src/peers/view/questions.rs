@@ -10,10 +10,10 @@ use raft_core::core::NodeId;
 use raft_core::replica::Replica;
 
 use super::MemberView;
-use crate::members::{Question, Reply};
 use crate::peers::connections::target_at;
 use crate::peers::full_status::FullStatus;
 use crate::peers::introduction::ask_over;
+use raft_core::members::{Question, Reply};
 
 /// How long a member may take to answer.
 const TIMEOUT: Duration = Duration::from_millis(800);

@@ -26,9 +26,9 @@ use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
 use kv_config::Config;
 use kv_config::{ConfigError, ENVIRONMENT_PREFIX, MAX_NODE_ID, quote, reference_for};
 use kv_node::auth::certificates;
-use kv_node::members::Occasion;
 use kvserver::daemon;
 use kvserver::redis_server;
+use raft_core::members::Occasion;
 
 /// With the allocator of glibc, writes of many clients take a quarter more CPU time.
 #[global_allocator]

@@ -3,9 +3,9 @@
 
 use clap::Args;
 use kv_config::Config;
-use kv_node::members::RecoverError;
-use kv_node::members::Undone;
 use kvserver::daemon::Recovery;
+use raft_core::recovery::RecoverError;
+use raft_core::recovery::Undone;
 use raft_core::replica::ReplicaError;
 use raft_core::wal::WalError;
 use rustix::fs::Mode;
@@ -121,13 +121,14 @@ fn undo(
     Ok(())
 }
 
-/// Adds the remedy if the node still runs.
+/// Adds the remedy if the node still runs, or a check has failed.
 fn explained(error: &RecoverError) -> String {
     match error {
         RecoverError::Read(ReplicaError::Wal(WalError::Locked { .. }))
         | RecoverError::Log(WalError::Locked { .. }) => {
             format!("{error}. Stop the node first")
         }
+        RecoverError::Refused(_) => format!("{error}. To override this check, add --ignore-members"),
         _ => error.to_string(),
     }
 }

@@ -7,7 +7,6 @@ use kv_config::{ClusterSecret, Config, NodeTls};
 use kv_node::error::{NodeError, no_traces};
 use kv_node::group::cross_slot::CrossSlotCounters;
 use kv_node::group::{Group, Scripts};
-use kv_node::members::Roster;
 use kv_node::peers::connections::Peers;
 use kv_node::peers::health::FailureDetector;
 use kv_node::peers::view::MemberView;
@@ -19,9 +18,9 @@ use kv_node::traces::Traces;
 use kv_process::metrics::Registry;
 use kv_process::metrics::clerks::ClerkMetrics;
 use kv_protocol::slots::Permit;
-use kv_store::machine::KvMachine;
 use kv_store::redis::monitor::Monitors;
 use raft_core::core::NodeId;
+use raft_core::replica::Roster;
 
 use crate::daemon::environment::Environment;
 use crate::daemon::{Options, environment, host, resident};
@@ -35,7 +34,7 @@ pub struct Base {
     pub(crate) cross_slot: Arc<CrossSlotCounters>,
     pub(crate) monitors: Arc<Monitors>,
     pub(crate) check_result: Arc<CheckResult>,
-    pub(crate) roster: Arc<Roster<KvMachine>>,
+    pub(crate) roster: Arc<Roster>,
     pub(crate) space: Arc<Space>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) group: Arc<Group>,

@@ -14,18 +14,17 @@ use super::upkeep::Upkeep;
 use crate::daemon::api::Api;
 use crate::daemon::host::NodeHost;
 use crate::service::KvService;
-use crate::service::peers::{LateRaftService, PeerService};
+use crate::service::peers::PeerService;
 use crate::service::shards::ShardsService;
 
 pub(crate) struct Services {
-    pub(crate) raft: LateRaftService,
     pub(crate) change_source: ChangeSource,
     #[cfg(feature = "sim")]
     pub(crate) calls: Api,
     pub(crate) service: KvService,
     pub(crate) shards_service: ShardsService,
     pub(crate) peer_service: PeerService,
-    pub(crate) host: Arc<NodeHost>,
+    pub(crate) host: NodeHost,
     pub(crate) api: Arc<NodeApi>,
 }
 
@@ -66,7 +65,6 @@ impl Services {
         let Owners { topology, inquiries, resharder, dumper, .. } = owners;
         let Reports { journal, reporter, dashboard, .. } = reports;
         let Upkeep { space_watch, lifecycle, changes, stored_settings, .. } = upkeep;
-        let raft = LateRaftService::new(roster);
         let change_source = ChangeSource {
             group: Arc::clone(group),
             barrier: Arc::clone(barrier),
@@ -135,7 +133,7 @@ impl Services {
             resharder: Arc::clone(resharder),
         };
         let peer_service = PeerService::new(roster, group, members, peers.releases());
-        let host = Arc::new(NodeHost {
+        let host = NodeHost {
             config: Arc::clone(config),
             metrics: Arc::clone(metrics),
             space: Arc::clone(space),
@@ -144,11 +142,9 @@ impl Services {
             group: Arc::clone(group),
             members: Arc::clone(members),
             space_watch: Arc::clone(space_watch),
-            raft: raft.clone(),
-        });
+        };
         let api = NodeApi::new(Box::new(calls.clone()), Box::new(calls.clone()));
         Services {
-            raft,
             change_source,
             #[cfg(feature = "sim")]
             calls,

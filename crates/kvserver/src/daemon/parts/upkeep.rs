@@ -55,7 +55,7 @@ impl Upkeep {
         let lifecycle = Arc::new(Lifecycle::new(options.is_redis_server, options.loads));
         let rdb_file = RdbFile::new(config, group, barrier, &lifecycle).filter(|_| !group.config.is_witness);
         let consistency = ConsistencyCheck::new(config, check_result, space, roster, peers, group, reporter);
-        let changes = MemberChanges::new(config, roster, peers, group, members, forwarder, sharing);
+        let changes = MemberChanges::new(config, peers, group, forwarder, sharing);
         let stored_settings = StoredSettings::new(config, group, shards, barrier, space);
         Upkeep {
             job_watch,

@@ -1,6 +1,6 @@
 //! Repairs whose precondition is false, and files that vanish while a node runs.
 
-use kv_node::members::Undone;
+use raft_core::recovery::Undone;
 
 use super::*;
 use crate::daemon::{Node, Recovery};

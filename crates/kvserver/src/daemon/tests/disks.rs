@@ -277,8 +277,8 @@ fn a_recovered_node_serves_its_data_alone_and_its_former_peers_stop() {
         stopped.run().unwrap();
         cluster.restart(2);
         cluster.assert_has("k");
-        let mut former = start(cluster.config.clone(), NodeId(0)).unwrap();
-        let error = former.agent.take().unwrap().join().unwrap().unwrap_err().to_string();
+        let former = start(cluster.config.clone(), NodeId(0)).unwrap();
+        let error = former.replica.wait_fatal().unwrap().to_string();
         assert!(error.contains("`kvserver recover` has made node 2 the cluster"), "{error}");
         former.stop(Duration::ZERO);
     });
@@ -333,8 +333,8 @@ fn refuse_each_other(mut orders: Cluster, mut billing: Cluster) {
     orders.replace_disk(0);
     billing.stop(0);
     std::fs::rename(billing.directory(0), orders.directory(0)).unwrap();
-    let mut foreign = start(orders.config.clone(), NodeId(0)).unwrap();
-    let error = foreign.agent.take().expect("it has data").join().unwrap().unwrap_err().to_string();
+    let foreign = start(orders.config.clone(), NodeId(0)).unwrap();
+    let error = foreign.replica.wait_fatal().unwrap().to_string();
     assert!(error.contains("data of another cluster with the same name"), "{error}");
     assert_eq!(foreign.node().status().leader_id, None, "no leader talks to it");
     foreign.stop(Duration::ZERO);
@@ -367,8 +367,8 @@ fn an_older_copy_of_a_directory_is_refused_by_nodes_that_have_seen_a_later_start
         std::fs::rename(&backup, &directory).unwrap();
         cluster.restart(1);
         cluster.restart(2);
-        let checked = cluster.nodes[1].as_mut().unwrap().agent.take().unwrap().join().unwrap();
-        let message = checked.unwrap_err().to_string();
+        let checked = cluster.nodes[1].as_ref().unwrap().replica.wait_fatal();
+        let message = checked.unwrap().to_string();
         assert!(message.contains("is an older copy: node 2 knows a later start of it"), "{message}");
         cluster.stop(1);
         assert!(

@@ -4,8 +4,8 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
-use kv_node::members::notes;
 use kv_node::storage::directory;
+use raft_core::members::notes;
 
 use super::Archiver;
 

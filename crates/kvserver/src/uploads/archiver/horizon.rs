@@ -12,8 +12,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use kv_archive::history::shown;
-use kv_node::members::notes;
 use kv_node::storage::volume::Volume;
+use raft_core::members::notes;
 
 const FILE: &str = "retention";
 

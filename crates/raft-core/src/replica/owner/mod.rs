@@ -77,10 +77,8 @@ pub(super) struct Parts<O, D: Disk> {
     pub(super) stall_timeout: Duration,
     /// Whether this node asks for a lease when it leads.
     pub(super) asks_for_lease: bool,
-    /// See [`Core::guard_against_forced_leaders`].
-    pub(super) is_guarded: bool,
-    /// See [`Core::campaign_only_as`].
-    pub(super) incarnations: (Vec<u64>, u16),
+    /// See [`Core::campaign_only_as`]. `None` if the replica has no agent.
+    pub(super) incarnations: Option<(Vec<u64>, u16)>,
 }
 
 /// The state of the owner fiber.
@@ -133,13 +131,13 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             term if parts.identity.votes_at_once => core.note_loss(term),
             term => core.withhold_votes(term),
         }
-        if parts.is_guarded {
+        if let Some((incarnations, since)) = &parts.incarnations {
+            core.campaign_only_as(incarnations, *since);
             core.guard_against_forced_leaders();
         }
         if parts.shared.is_witness {
             core.act_as_witness();
         }
-        core.campaign_only_as(&parts.incarnations.0, parts.incarnations.1);
         let heartbeat = parts.config.core.heartbeat_ticks;
         let election = parts.config.core.election_ticks;
         let election_timeout = parts.config.tick * election;

@@ -182,7 +182,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             ReplicaEvent::ReleaseFiles(release) => self.release_files(release),
             ReplicaEvent::Transfer(to) => self.core.step(Event::TransferLeadership { to }),
             ReplicaEvent::TransferTo(request) => self.membership_driver.transfer(request),
-            ReplicaEvent::ChangeMembers(request) => self.membership_driver.change(request),
+            ReplicaEvent::ChangeMembers(request) => self.membership_driver.change(*request),
             ReplicaEvent::Campaign => self.core.step(Event::Campaign),
         }
     }

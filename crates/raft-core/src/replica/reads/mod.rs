@@ -159,7 +159,7 @@ impl<S: StateMachine> Replica<S> {
         at_least: Index,
         deadline: Instant,
     ) -> Result<ReadPoint, ReadError> {
-        self.refuse_read_at_witness()?;
+        self.refuse_read_without_state()?;
         let (freshness, now) = (&self.shared.freshness, time::now());
         if freshness.demand(staleness) {
             self.shared.nudge();
@@ -190,7 +190,7 @@ impl<S: StateMachine> Replica<S> {
 
     /// Returns a read point that this node may not have applied yet.
     pub(crate) fn ask_point(&self, trusts_lease: bool, deadline: Instant) -> Result<ReadPoint, ReadError> {
-        self.refuse_read_at_witness()?;
+        self.refuse_read_without_state()?;
         let _span = self.span("raft read");
         let rounds = &self.shared.next_rounds;
         self.await_round(if trusts_lease { &rounds.leased_point } else { &rounds.point }, deadline)

@@ -1,8 +1,9 @@
 //! The transport between real nodes, on fiber-rpc: `transport` sends, `peers` has all nodes that
 //! it reaches, `peer` has the connections to one node, and `service` receives. `advertisement` is
-//! the form in which a node sends its addresses.
+//! the form in which a node sends its addresses, and `inquirer` asks about directories.
 
 mod advertisement;
+mod inquirer;
 mod peer;
 mod peers;
 mod service;
@@ -18,3 +19,7 @@ const CHUNK: &str = "Chunk";
 const FORWARD: &str = "Forward";
 const VERSION: &str = "Protocol";
 const READ: &str = "Read";
+const MEET: &str = "Meet";
+
+/// Name of the metadata of Raft messages that says from which start they come.
+const START_METADATA: &str = "moon-start";

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fiber_rpc::{CallOptions, Channel, ChannelConfig, Login, Target};
+use fiber_rpc::{CallOptions, Channel, ChannelConfig, Login, Pool, PoolConfig, Target};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{FiberBuilder, Handle, time};
 
@@ -41,6 +41,8 @@ pub(super) struct Peers {
     runtime: Handle,
     login: Option<Arc<dyn Login>>,
     state: Spin<State>,
+    /// For questions at addresses to which no peer is connected.
+    pool: OnceLock<Pool>,
     /// Sent with each frame, see [`sender`].
     sender: OnceLock<Bytes>,
     /// Replaces `sender` when the cluster has got its number.
@@ -77,6 +79,7 @@ impl Peers {
             runtime: Handle::try_current().expect("RpcTransport::new is called in a fiber of a runtime"),
             login,
             state: Spin::new(state),
+            pool: OnceLock::new(),
             sender: OnceLock::new(),
             numbered: OnceLock::new(),
         })
@@ -149,6 +152,28 @@ impl Peers {
         Channel::to_on(self.runtime.clone(), target, self.config.clone()).with_login(self.login.clone())
     }
 
+    /// Returns a channel that leads to `target` and nowhere else: that of node `id` if it does.
+    pub(super) fn channel_at(&self, id: NodeId, target: &Target) -> Channel {
+        let own = self.get(id).map(|peer| peer.control().clone()).filter(|it| target.contains(&it.target()));
+        own.unwrap_or_else(|| {
+            let config = || PoolConfig { channel: self.config.clone(), ..PoolConfig::default() };
+            self.pool.get_or_init(|| Pool::new(config()).with_login(self.login.clone())).channel_to(target)
+        })
+    }
+
+    /// See [`Inquirer::addresses`](crate::members::Inquirer::addresses). The own address may be
+    /// recorded in the list of members, so a host name is kept, and `0.0.0.0` is left out.
+    pub(super) fn addresses(&self) -> Vec<((NodeId, String), bool)> {
+        self.state.lock(|State { book, own, .. }| {
+            let others = book.all().filter(|(id, ..)| Some(*id) != own.id);
+            let name = || book.addresses(own.id?).into_iter().find(|target| target.address().is_none());
+            let listener = own.listener.filter(|address| !address.ip().is_unspecified()).map(Target::from);
+            let own = own.id.zip(own.advertised.clone().or_else(name).or(listener));
+            let all = others.chain(own.iter().map(|(id, target)| (*id, target, true)));
+            all.map(|(id, target, is_configured)| ((id, target.to_string()), is_configured)).collect()
+        })
+    }
+
     /// Closes all channels, and opens no more.
     pub(super) fn close(&self) {
         let open: Vec<_> = self.state.lock(|state| {
@@ -181,7 +206,7 @@ impl Peers {
     }
 
     /// Returns the sender and the options of a probe.
-    fn probe_call(&self, to: NodeId, deadline: Instant) -> (NodeId, CallOptions) {
+    pub(super) fn probe_call(&self, to: NodeId, deadline: Instant) -> (NodeId, CallOptions) {
         let options = self.call_options(deadline);
         match self.state.lock(|state| state.own_addresses()).filter(|(id, _)| *id != to) {
             Some((id, own)) => (id, options.metadata(advertisement::METADATA, advertisement::encode(&own))),

@@ -9,12 +9,14 @@ use fiber_rpc::{CallContext, Code, Dispatch, Service, Status};
 use fiber_runtime::time;
 
 use crate::core::{Body, HeartbeatResponse, Message, NodeId, PROTOCOL};
+use crate::members::wire::Field;
+use crate::members::{Question, Start};
 use crate::replica::codec;
 use crate::replica::handle::Replica;
 use crate::replica::sender::{self, Sender};
 use crate::replica::state_machine::StateMachine;
 
-use super::{CHUNK, FORWARD, MESSAGES, READ, SERVICE, VERSION, advertisement};
+use super::{CHUNK, FORWARD, MEET, MESSAGES, READ, SERVICE, START_METADATA, VERSION, advertisement};
 
 /// Frames up to this size are copied out of the connection's read buffer: an entry stays in memory
 /// for a while, and a small one must not keep a whole buffer with it.
@@ -91,13 +93,51 @@ impl<S: StateMachine> RaftService<S> {
         Ok(())
     }
 
+    /// Refuses a frame from a start of its sender that is not recorded here.
+    fn check_start(&self, cx: &CallContext) -> Result<(), Status> {
+        let start = || cx.metadata().get(START_METADATA).and_then(Start::decode);
+        let reason = match self.replica.roster().is_none_or(|roster| roster.accepts(start())) {
+            true => return Ok(()),
+            false if self.replica.is_open() => "the start of the sender is not known here yet",
+            false => "the node does not take part in its cluster yet",
+        };
+        Err(Status::not_executed(Code::Unavailable, reason))
+    }
+
+    fn admits(&self, incarnation: u64, message: &Message) -> bool {
+        self.replica.roster().is_none_or(|roster| roster.admits(incarnation, message))
+            && self.filter.as_ref().is_none_or(|filter| filter(incarnation, message))
+    }
+
+    /// Answers a question about this node. The caller may have data with another cluster ID.
+    fn meet(&self, cx: &CallContext, mut payload: &[u8]) -> Result<Bytes, Status> {
+        let roster = self.replica.roster().ok_or_else(|| Status::unknown_method(SERVICE, MEET))?;
+        let (cluster, mut question) =
+            <(u64, Question)>::take(&mut payload).ok_or_else(|| self.refuse(cx, &"it is no question"))?;
+        if cluster != self.cluster {
+            return Err(
+                self.refuse(cx, &codec::CodecError::WrongCluster { expected: self.cluster, found: cluster })
+            );
+        }
+        // A caller that listens on all interfaces does not know its address.
+        if let Some((_, caller)) = question.caller.as_mut().filter(|(_, it)| it.addresses.is_empty()) {
+            let advertised = cx.metadata().get(advertisement::METADATA).unwrap_or_default();
+            caller
+                .addresses
+                .extend(advertisement::decode(advertised, cx.peer()).first().map(ToString::to_string));
+        }
+        let reply =
+            roster.answer(question).map_err(|error| Status::new(Code::Unavailable, error.to_string()))?;
+        Ok(reply.to_bytes().into())
+    }
+
     /// Gives the transport the addresses that came with a probe of `from`, which is checked.
     fn learn(&self, cx: &CallContext, from: NodeId, incarnation: u64) {
         let Some(advertised) = cx.metadata().get(advertisement::METADATA) else { return };
         let replica = &self.replica;
         let body = Body::HeartbeatResponse(HeartbeatResponse { read_token: 0 });
         let echo = Message { from, to: replica.id(), term: replica.standing().1, body };
-        if self.filter.as_ref().is_none_or(|filter| filter(incarnation, &echo)) {
+        if self.admits(incarnation, &echo) {
             let addresses = advertisement::decode(advertised, cx.peer());
             replica.shared.stop_on_panic("transport", || replica.transport.learn_addresses(from, &addresses));
         }
@@ -119,6 +159,9 @@ impl<S: StateMachine> Service for RaftService<S> {
     }
 
     fn call(&self, cx: &CallContext, method: &str, payload: Bytes) -> Result<Bytes, Status> {
+        if method == MEET {
+            return self.meet(cx, &payload);
+        }
         let incarnation = self.check_sender(cx)?;
         match method {
             MESSAGES => {
@@ -128,9 +171,11 @@ impl<S: StateMachine> Service for RaftService<S> {
                 if let Some(first) = messages.first() {
                     self.check(cx, first.from, first.to)?;
                 }
-                if let Some(filter) = &self.filter {
-                    messages.retain(|message| filter(incarnation, message));
+                if let Some(roster) = self.replica.roster().filter(|_| !self.replica.is_open()) {
+                    roster.note_messages(&messages);
                 }
+                self.check_start(cx)?;
+                messages.retain(|message| self.admits(incarnation, message));
                 self.replica.deliver_traced(messages, cx);
                 Ok(Bytes::new())
             }
@@ -138,9 +183,8 @@ impl<S: StateMachine> Service for RaftService<S> {
                 let message =
                     codec::decode_read(self.cluster, payload).map_err(|error| self.refuse(cx, &error))?;
                 self.check(cx, message.from, message.to)?;
-                let counts =
-                    |echo: &Message| self.filter.as_ref().is_none_or(|filter| filter(incarnation, echo));
-                if let Some(message) = message.filtered(counts) {
+                self.check_start(cx)?;
+                if let Some(message) = message.filtered(|echo: &Message| self.admits(incarnation, echo)) {
                     self.replica.deliver_read(message);
                 }
                 Ok(Bytes::new())
@@ -149,6 +193,7 @@ impl<S: StateMachine> Service for RaftService<S> {
                 let chunk =
                     codec::decode_chunk(self.cluster, payload).map_err(|error| self.refuse(cx, &error))?;
                 self.check(cx, chunk.from, chunk.to)?;
+                self.check_start(cx)?;
                 let (from, to) = (chunk.from, chunk.to);
                 let ack = self.replica.deliver_chunk(chunk);
                 Ok(codec::encode_ack(self.cluster, to, from, &ack))
@@ -158,6 +203,7 @@ impl<S: StateMachine> Service for RaftService<S> {
                     .map_err(|error| self.refuse(cx, &error))?;
                 let (from, to) = (request.from, request.to);
                 self.check(cx, from, to)?;
+                self.check_start(cx)?;
                 let deadline = cx.deadline().unwrap_or_else(|| time::now() + FORWARD_TIMEOUT);
                 let result = self.replica.deliver_forwarded(request, deadline);
                 Ok(codec::encode_result(self.cluster, to, from, &result))

@@ -21,6 +21,7 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 
 use crate::core::{Body, Index, Member, Membership, Message, NodeId};
+use crate::members::Inquirer;
 use crate::replica::addresses::Connections;
 use crate::replica::codec;
 use crate::replica::handle::entry_bytes;
@@ -34,7 +35,7 @@ use crate::wal::Identity;
 
 use super::peer::{self, Borrowed, Peer};
 use super::peers::Peers;
-use super::{CHUNK, FORWARD, MESSAGES, READ, SERVICE};
+use super::{CHUNK, FORWARD, MESSAGES, READ, SERVICE, START_METADATA};
 
 /// Most bytes of entries in a frame, whatever the channel would take.
 const MAX_FRAME_BYTES: usize = 4 << 20;
@@ -51,7 +52,7 @@ const LOGGED_SEND: u64 = 100;
 /// list of members and of its configuration.
 pub struct RpcTransport {
     cluster: u64,
-    peers: Arc<Peers>,
+    pub(super) peers: Arc<Peers>,
     borrowed: Borrowed,
     /// The number of sends to nodes without an address.
     unaddressed: AtomicU64,
@@ -59,8 +60,8 @@ pub struct RpcTransport {
     zones: Spin<BTreeMap<NodeId, String>>,
     /// Most bytes of entries in a frame; one message may exceed it.
     frame_bytes: usize,
-    /// Metadata of the application, sent with each frame as well.
-    metadata: OnceLock<(&'static str, Bytes)>,
+    /// The start of the node, sent with each frame.
+    pub(super) start: OnceLock<Bytes>,
 }
 
 impl RpcTransport {
@@ -87,7 +88,7 @@ impl RpcTransport {
             unaddressed: AtomicU64::new(0),
             zones: Spin::new(BTreeMap::new()),
             frame_bytes,
-            metadata: OnceLock::new(),
+            start: OnceLock::new(),
         };
         peers.iter().for_each(|(&id, &address)| transport.set_address(id, address));
         transport
@@ -148,18 +149,11 @@ impl RpcTransport {
         self.zones.lock(|zones| (zones.get(&from)? != zones.get(&to)?).then_some(Compression::Lz4))
     }
 
-    /// Sends a name and a value with each frame, for a service of the application that checks
-    /// frames before [`RaftService`](super::RaftService) does. Call it once, before the replica
-    /// starts.
-    pub fn add_metadata(&self, name: &'static str, value: Bytes) {
-        assert!(self.metadata.set((name, value)).is_ok(), "a transport takes metadata once");
-    }
-
     /// Makes a call to the service of a peer.
     fn request(&self, method: &'static str, frame: Bytes, deadline: Instant) -> Request {
         let options = self.peers.call_options(deadline);
-        let options = match self.metadata.get() {
-            Some((name, value)) => options.metadata(*name, value.clone()),
+        let options = match self.start.get() {
+            Some(start) => options.metadata(START_METADATA, start.clone()),
             None => options,
         };
         Request::new(SERVICE, method, frame, options)
@@ -252,6 +246,10 @@ impl Transport for RpcTransport {
         let answer = answer.map_err(|error| ForwardError::from(&error))?;
         codec::decode_result(self.cluster, answer.payload)
             .unwrap_or_else(|error| Err(ForwardError::OutcomeUnknown(error.to_string())))
+    }
+
+    fn inquirer(self: Arc<Self>) -> Option<Arc<dyn Inquirer>> {
+        Some(self)
     }
 
     fn identify(&self, identity: &Identity, incarnation: u64) {

@@ -13,30 +13,31 @@ use super::*;
 use crate::core::{Member, Membership};
 use crate::sim::rng::Rng;
 use crate::sim::seeds::for_each_seed;
+use crate::wal::{Wal, WalConfig};
 
 const PORT: u16 = 7000;
 const FOUNDERS: u64 = 3;
 
 /// Enough time to notice a dead connection, and to try all addresses of a peer.
-const SETTLING: Duration = Duration::from_secs(10);
+pub(super) const SETTLING: Duration = Duration::from_secs(10);
 
 /// What a process is started with.
 #[derive(Clone)]
-struct Setup {
+pub(super) struct Setup {
     id: u64,
-    host: Host,
-    disk: SimDisk,
-    peers: BTreeMap<NodeId, SocketAddr>,
+    pub(super) host: Host,
+    pub(super) disk: SimDisk,
+    pub(super) peers: BTreeMap<NodeId, SocketAddr>,
     cluster: u64,
     name: &'static str,
-    /// The number of the cluster, if the log begins with one.
-    number: u64,
+    /// A cluster ID with which the log exists before the start. Release 0.6.0 has made it with 0.
+    number: Option<u64>,
     /// Whether it listens on all interfaces.
     is_unspecified: bool,
 }
 
-struct Node {
-    replica: Replica<Ledger>,
+pub(super) struct Node {
+    pub(super) replica: Replica<Ledger>,
     transport: Arc<RpcTransport>,
 }
 
@@ -52,9 +53,9 @@ impl Interceptor for Guard {
     }
 }
 
-struct World {
-    setups: BTreeMap<u64, Setup>,
-    running: BTreeMap<u64, Node>,
+pub(super) struct World {
+    pub(super) setups: BTreeMap<u64, Setup>,
+    pub(super) running: BTreeMap<u64, Node>,
     without_credentials: Host,
 }
 
@@ -63,25 +64,35 @@ impl Setup {
         SocketAddr::new(self.host.ip(), PORT)
     }
 
+    pub(super) fn config(&self) -> ReplicaConfig {
+        let id = NodeId(self.id);
+        let mut config = ReplicaConfig::new(id, vec![id], "/data");
+        config.tick = Duration::from_millis(40);
+        config.segment_bytes = 32 << 10;
+        config.fill_bytes = 8 << 10;
+        config.block_bytes = 512;
+        config.snapshot_entries = 10;
+        config.core.trailing_entries = 0;
+        config
+    }
+
     fn start(self, guard: Guard) -> Node {
         let host = self.host.clone();
         let run = move || {
-            let (id, founders) = (NodeId(self.id), (0..FOUNDERS).map(NodeId).collect::<Vec<_>>());
+            let founders = Vec::from_iter((0..FOUNDERS).map(NodeId));
             let mut origin = Origin::new(match self.id {
                 ..FOUNDERS => Membership::of_voters(&founders),
                 _ => Membership::default(),
             });
-            origin.members.set_cluster(self.number);
             self.name.clone_into(&mut origin.cluster);
-            let mut config = ReplicaConfig::new(id, vec![id], "/data");
-            config.tick = Duration::from_millis(40);
-            config.segment_bytes = 32 << 10;
-            config.fill_bytes = 8 << 10;
-            config.block_bytes = 512;
-            config.snapshot_entries = 10;
-            config.core.trailing_entries = 0;
+            let config = self.config();
             let transport = Arc::new(RpcTransport::new(self.cluster, &self.peers, &ChannelConfig::lan()));
             let disk = Arc::new(self.disk.clone());
+            if let Some(number) = self.number {
+                origin.members.set_cluster(number);
+                let wal = WalConfig { new_store_id: sim::random_u64(), ..config.wal() };
+                Wal::open_or_begin(disk.clone(), "/data/wal", wal, origin.beginning()).unwrap();
+            }
             let replica = Replica::start_from(origin, config, Ledger::default(), disk, transport.clone());
             let replica = replica.unwrap().with_forwarding();
             let ip = if self.is_unspecified { Ipv4Addr::UNSPECIFIED.into() } else { self.host.ip() };
@@ -96,10 +107,16 @@ impl Setup {
 impl World {
     /// Starts the founders, whose addresses are in no log.
     fn new() -> World {
+        World::with_logs(None)
+    }
+
+    /// See [`Setup::number`].
+    pub(super) fn with_logs(number: Option<u64>) -> World {
         let without_credentials = Host::new("stranger");
         let mut world = World { setups: BTreeMap::new(), running: BTreeMap::new(), without_credentials };
         (0..FOUNDERS).for_each(|id| world.set_up(id));
         for id in 0..FOUNDERS {
+            world.setup(id).number = number;
             world.configure(id);
             world.start(id);
         }
@@ -112,11 +129,11 @@ impl World {
         let peers = BTreeMap::new();
         self.setups.insert(
             id,
-            Setup { id, host, disk, peers, cluster: 7, name: "a", number: 0, is_unspecified: false },
+            Setup { id, host, disk, peers, cluster: 7, name: "a", number: None, is_unspecified: false },
         );
     }
 
-    fn setup(&mut self, id: u64) -> &mut Setup {
+    pub(super) fn setup(&mut self, id: u64) -> &mut Setup {
         self.setups.get_mut(&id).unwrap()
     }
 
@@ -130,12 +147,12 @@ impl World {
         setup.start(Guard(self.without_credentials.clone()))
     }
 
-    fn start(&mut self, id: u64) {
+    pub(super) fn start(&mut self, id: u64) {
         let node = self.run(self.setups[&id].clone());
         self.running.insert(id, node);
     }
 
-    fn crash(&mut self, id: u64) {
+    pub(super) fn crash(&mut self, id: u64) {
         let setup = self.setup(id);
         setup.disk = setup.disk.crash();
         setup.host.crash();
@@ -163,23 +180,23 @@ impl World {
     }
 
     /// Returns a leader that has just committed a command.
-    fn leader(&self) -> &Replica<Ledger> {
+    pub(super) fn leader(&self) -> &Replica<Ledger> {
         self.wait("a leader", || {
             let mut leaders = self.replicas().filter(|replica| replica.standing().0 == Role::Leader);
             leaders.find(|leader| leader.propose(vec![command(0)], soon()).is_ok())
         })
     }
 
-    fn replicas(&self) -> impl Iterator<Item = &Replica<Ledger>> {
+    pub(super) fn replicas(&self) -> impl Iterator<Item = &Replica<Ledger>> {
         self.running.values().map(|node| &node.replica)
     }
 
-    fn change(&self, edit: impl Fn(&mut Membership) + Clone + Send + 'static) {
+    pub(super) fn change(&self, edit: impl Fn(&mut Membership) + Clone + Send + 'static) {
         self.wait("a change of the members", || self.leader().change_members(edit.clone(), soon()).ok());
     }
 
     /// Records the present address of a node, which need not be a member yet.
-    fn record(&self, id: u64, promote: bool) {
+    pub(super) fn record(&self, id: u64, promote: bool) {
         let address = self.setups[&id].address().to_string();
         self.change(move |members| {
             let mut member = members.get(NodeId(id)).cloned().unwrap_or_else(|| Member::new(NodeId(id)));
@@ -189,7 +206,7 @@ impl World {
         });
     }
 
-    fn add(&mut self, id: u64, votes: bool) {
+    pub(super) fn add(&mut self, id: u64, votes: bool) {
         self.set_up(id);
         self.configure(id);
         self.start(id);
@@ -207,12 +224,12 @@ impl World {
         self.setups.remove(&old);
     }
 
-    fn elect(&self, id: u64) {
+    pub(super) fn elect(&self, id: u64) {
         self.wait("a transfer", || self.leader().transfer_to(NodeId(id), soon()).ok());
     }
 
     /// Waits until each running node has forwarded a command, and has got a read point.
-    fn assert_all_serve(&self) {
+    pub(super) fn assert_all_serve(&self) {
         for replica in self.replicas() {
             self.wait(&format!("node {} to serve", replica.id()), || {
                 let index = replica.propose(vec![command(1)], soon()).ok()?[0];
@@ -227,7 +244,7 @@ impl World {
     }
 }
 
-fn in_world(body: impl FnOnce(World) + Send + 'static) {
+pub(super) fn in_world(body: impl FnOnce(World) + Send + 'static) {
     Sim::new(1).run(move || body(World::new()));
 }
 
@@ -329,12 +346,17 @@ fn a_stranger_does_not_get_the_traffic_of_a_member_that_is_down() {
 
 #[test]
 fn a_cluster_that_gets_its_number_later_is_refused_by_another_one_without_a_restart() {
-    in_world(|mut world| {
-        world.change(|members| members.set_cluster(5));
+    Sim::new(1).run(|| {
+        let mut world = World::with_logs(Some(0));
+        world.wait("a cluster ID", || world.replicas().all(|replica| replica.cluster() != 0).then_some(()));
         world.assert_all_serve();
         world.crash(2);
-        let setup =
-            Setup { number: 6, disk: SimDisk::new(9), peers: BTreeMap::new(), ..world.setup(2).clone() };
+        let setup = Setup {
+            number: Some(6),
+            disk: SimDisk::new(9),
+            peers: BTreeMap::new(),
+            ..world.setup(2).clone()
+        };
         let stranger = world.run(setup);
         time::sleep(SETTLING);
         assert_eq!(stranger.replica.status().leader, None);

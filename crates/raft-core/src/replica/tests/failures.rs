@@ -34,10 +34,11 @@ fn a_panic_in_a_call_stops_the_replica_and_a_timeout_does_not() {
         fiber_runtime::with_timeout(Duration::from_secs(1), propose).unwrap_err();
         assert_eq!(follower.status().stopped, None);
 
-        let caller = follower.clone();
+        let leader = cluster.replica(cluster.leader()).clone();
+        let caller = leader.clone();
         let change = fiber_runtime::spawn(move || caller.change_members(|_| panic!("a bad edit"), soon()));
         assert!(change.join().unwrap_err().is_panic());
-        assert!(follower.status().stopped.unwrap().ends_with("a bad edit"));
+        assert!(leader.status().stopped.unwrap().ends_with("a bad edit"));
         cluster.end();
     });
 }

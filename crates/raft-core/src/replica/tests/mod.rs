@@ -4,6 +4,7 @@
 mod addresses;
 mod appender;
 mod cluster;
+mod directories;
 mod disk_use;
 mod durable;
 mod evicted;
@@ -324,7 +325,7 @@ impl Cluster {
             .spawn(move || match joins {
                 _ if log_memory.is_some() || has_lease => {
                     let origin = Origin::new(crate::core::Membership::of_voters(&config.core.voters));
-                    let prepared = Replica::prepare_within(
+                    let prepared = crate::replica::Prepared::new(
                         origin,
                         config,
                         ledger,

@@ -189,7 +189,7 @@ impl RpcNode {
     fn start<D: Disk>(
         addresses: &BTreeMap<NodeId, std::net::SocketAddr>,
         id: u64,
-        disk: D,
+        disk: Arc<D>,
         dir: &std::path::Path,
         tune: impl FnOnce(&mut ReplicaConfig),
     ) -> RpcNode {
@@ -207,7 +207,7 @@ impl RpcNode {
         let transport = Arc::new(RpcTransport::new(CLUSTER, &peers, &fiber_rpc::ChannelConfig::lan()));
         let ledger = Ledger::default();
         let shown = ledger.shown.clone();
-        let replica = Replica::start(config, ledger, Arc::new(disk), transport.clone()).unwrap();
+        let replica = Replica::start(config, ledger, disk, transport.clone()).unwrap();
         let received = Arc::new(AtomicU64::new(0));
         let connections = Arc::new(Spin::new([None; 2]));
         let service = Counted {
@@ -243,15 +243,19 @@ fn propose(nodes: &[RpcNode], value: u64) {
     }
 }
 
-/// Starts the third node when the log is gone, and waits until it has everything.
+/// Restarts the third node when the log is gone, and waits until it has everything.
 fn send_a_snapshot<D: Disk>(disks: [D; 3], tune: fn(&mut ReplicaConfig)) {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().to_owned();
     Sim::new(1).run(move || {
         let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
         let start = |id, disk| RpcNode::start(&addresses, id, disk, &dir, tune);
-        let [first, second, third] = disks;
-        let mut nodes = vec![start(0, first), start(1, second)];
+        let [first, second, third] = disks.map(Arc::new);
+        let mut nodes = vec![start(0, first), start(1, second), start(2, third.clone())];
+        while !nodes.iter().all(|node| node.replica.is_open()) {
+            time::sleep(Duration::from_millis(1));
+        }
+        nodes.pop().unwrap().stop();
         for value in 0..450 {
             propose(&nodes, value);
         }
@@ -275,7 +279,8 @@ fn large_entries_among_small_ones_are_sent_once() {
     let dir = root.path().to_owned();
     Sim::new(1).run(move || {
         let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
-        let nodes: Vec<_> = (0..3).map(|id| RpcNode::start(&addresses, id, RealDisk, &dir, |_| {})).collect();
+        let nodes: Vec<_> =
+            (0..3).map(|id| RpcNode::start(&addresses, id, Arc::new(RealDisk), &dir, |_| {})).collect();
         propose(&nodes, 1);
         let leads = |node: &&RpcNode| node.replica.status().role == crate::core::Role::Leader;
         let leader = nodes.iter().find(leads).unwrap();
@@ -307,7 +312,8 @@ fn over_rpc_heartbeats_have_their_own_connection_and_every_node_measures_and_rea
     let runtime = crate::testing::start(Runtime::builder().workers(4)).unwrap();
     runtime.block_on(move || {
         let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
-        let nodes: Vec<_> = (0..3).map(|id| RpcNode::start(&addresses, id, RealDisk, &dir, |_| {})).collect();
+        let nodes: Vec<_> =
+            (0..3).map(|id| RpcNode::start(&addresses, id, Arc::new(RealDisk), &dir, |_| {})).collect();
         propose(&nodes, 1);
         let deadline = soon();
         for RpcNode { replica, connections, shown, .. } in &nodes {
@@ -470,7 +476,8 @@ fn every_node_takes_commands_and_reads_over_sockets() {
     let dir = root.path().to_owned();
     crate::testing::start(Runtime::builder().workers(2)).unwrap().block_on(move || {
         let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
-        let nodes: Vec<_> = (0..3).map(|id| RpcNode::start(&addresses, id, RealDisk, &dir, |_| {})).collect();
+        let nodes: Vec<_> =
+            (0..3).map(|id| RpcNode::start(&addresses, id, Arc::new(RealDisk), &dir, |_| {})).collect();
         let deadline = soon();
         for (before, node) in nodes.iter().enumerate() {
             let replica = node.replica.clone().with_forwarding();
