@@ -2,7 +2,7 @@
 
 Records all writes and flushes of a disk while one node takes writes. Then rebuilds the disk as a cut may leave it: all that was flushed,
 and any sectors of the rest. The node must start and have every write that it had acknowledged. A backup must be there as soon as it is
-reported.
+reported. Soon after the last write, the disk must also know where the log ends.
 """
 
 from __future__ import annotations
@@ -11,11 +11,12 @@ import argparse
 import hashlib
 import os
 import random
+import struct
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from machine import MKFS, Node, Recorder, Write, make_image, mounted, run
+from machine import MKFS, Node, Recorder, Write, make_image, mounted, run, wait
 
 KEYS = 16
 SIZES = [100, 100, 3000, 9000, 30_000, 70_000, 300_000, 600_000]
@@ -69,6 +70,13 @@ def check(node: Node, writes: list[Acknowledged], cut: int) -> None:
         assert node.call("GET", f"k{number % KEYS}") == value(number, writes[number].size), f"cut {cut}: write {number} differs"
 
 
+def recorded_batch(disk: Recorder) -> int:
+    """Returns the last batch that a flushed record of the log's end names."""
+    flushed = (write.data for interval in disk.intervals[:-1] for write in interval)
+    records = (data[at : at + 48] for data in flushed for at in range(0, len(data), 4096) if data.startswith(b"MOONEND\0", at))
+    return max((struct.unpack_from("<Q", record, 24)[0] for record in records), default=0)
+
+
 def main(arguments: argparse.Namespace, folder: Path) -> None:
     image, base, copy, place = (folder / name for name in ("image", "base", "copy", "mount"))
     chance, node = random.Random(arguments.seed), Node.single(arguments.kvserver, folder, place / "data")
@@ -80,6 +88,7 @@ def main(arguments: argparse.Namespace, folder: Path) -> None:
             writes = load(node, disk, arguments.mib << 20, chance)
             node.launcher.ctl("backup", place / "backup")
             backed_up = disk.flushes()
+            wait("the end of the log is on the disk", lambda: recorded_batch(disk) > len(writes))
     finally:
         disk.close()
 

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use fiber_runtime::time;
 use kv_config::SyncMode;
@@ -15,6 +15,14 @@ use super::volume::{Volume, VolumeFile};
 
 /// See [`NodeDisk::with_little_memory`].
 const LONG_READ_BYTES: usize = 256 << 10;
+
+/// The number of this boot of the machine, never 0. If the system hides it, each process counts as
+/// another boot.
+static BOOT: LazyLock<u64> = LazyLock::new(|| {
+    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().replace('-', "");
+    let number = u128::from_str_radix(id.trim(), 16).map(|id| id as u64);
+    number.unwrap_or_else(|_| fiber_runtime::random()).max(1)
+});
 
 /// A [`Volume`], synced or not.
 #[derive(Clone)]
@@ -106,6 +114,13 @@ impl Disk for NodeDisk {
     fn lock(&self, path: &Path) -> io::Result<Option<Self::Lock>> {
         self.space.volume().lock(path)
     }
+
+    fn unsynced_boot(&self) -> u64 {
+        match self.sync {
+            SyncMode::Full => 0,
+            SyncMode::None => *BOOT,
+        }
+    }
 }
 
 impl DiskFile for NodeFile {
@@ -162,5 +177,13 @@ mod tests {
         assert!(file.is_reusable());
         space.note_scarcity(3 << 30, 2 << 30);
         assert!(!file.is_reusable());
+    }
+
+    #[test]
+    fn only_a_disk_without_sync_ties_the_end_of_its_log_to_the_boot() {
+        let space = Arc::new(Space::new(Volume::REAL));
+        let boot = |sync| NodeDisk::new(sync, space.clone(), &Registry::new()).unsynced_boot();
+        assert_eq!(boot(SyncMode::Full), 0);
+        assert_ne!(boot(SyncMode::None), 0);
     }
 }

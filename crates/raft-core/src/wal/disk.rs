@@ -75,6 +75,13 @@ pub trait Disk: Send + Sync + 'static {
     /// # Errors
     /// Errors of the file system.
     fn lock(&self, path: &Path) -> io::Result<Option<Self::Lock>>;
+
+    /// For a disk that skips its syncs: a number other than 0 that changes with each boot of the
+    /// machine. A log that is shorter in a later boot then counts as whole. The default, 0, is for
+    /// a disk that syncs.
+    fn unsynced_boot(&self) -> u64 {
+        0
+    }
 }
 
 /// An open file.

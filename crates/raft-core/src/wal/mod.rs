@@ -9,6 +9,7 @@
 //!
 //! ```text
 //! DIR/wal/LOCK                   held while the log is open
+//! DIR/wal/0000000000000000.end   how far the log was durable (`end.rs`)
 //! DIR/wal/0000000000000001.wal   segments, by sequence number, 64 MiB each by default
 //! DIR/wal/0000000000000002.wal
 //! DIR/wal/0000000000000003.tmp   a segment in the making, or a spare file; removed at start
@@ -54,6 +55,14 @@
 //! An entry whose index is not past the end first cuts the log there, so no truncation record is
 //! needed.
 //!
+//! # Bytes of the record of the end
+//!
+//! ```text
+//!    0  u64  magic "MOONEND\0"            24  u64  sequence of the last durable batch
+//!    8  u64  store id                     32  u64  0, or the boot of a disk without syncs
+//!   16  u64  segment of that batch        40  u32  version, 1      44  u32  CRC32C of bytes 0..44
+//! ```
+//!
 //! # Versions
 //!
 //! - *1* knows the record kinds 1 to 3.
@@ -85,8 +94,12 @@
 //!    *was* written is not all zeros, whatever a client stored in it, and a batch that was copied
 //!    to another place is not valid there.
 //!
-//! A batch that does not verify is *torn* if one of its sectors is all zeros, nothing after it
-//! verifies, and it is in the last segment. It is cut off, because no promise depends on it.
+//! A log that ends before its recorded end is damaged, whatever follows its last batch. The end is
+//! recorded when the log is dropped, and by the [writer loop](run) about a second after a batch. A
+//! log without a usable record of its own, such as one of an earlier release, opens and gets one.
+//!
+//! A later batch that does not verify is *torn* if one of its sectors is all zeros, nothing after
+//! it verifies, and it is in the last segment. It is cut off, because no promise depends on it.
 //! Everything else is *damage*: the log does not open, and the error names file, offset, and the
 //! expected and the found value. A seal names the next segment, so the loss of the newest file is
 //! detected, too. Blocks of 512 bytes have no room for it. Recovery also rewrites and syncs the
@@ -105,6 +118,7 @@
 
 mod config;
 mod disk;
+mod end;
 mod error;
 mod filler;
 mod identity;
@@ -113,6 +127,7 @@ mod numbers;
 mod open_segment;
 mod reader;
 mod record;
+mod recorder;
 mod recovered;
 mod recovery;
 mod remains;

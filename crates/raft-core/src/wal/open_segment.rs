@@ -214,7 +214,7 @@ pub(super) fn make_segment<D: Disk>(
     ))
 }
 
-/// Why a batch was not written.
+/// Why a batch or the record of the end was not written.
 pub(super) enum NotWritten {
     /// There is no room for it, or no file can be opened. No durable data was touched: the write
     /// may be retried.

@@ -7,6 +7,7 @@ use std::path::Path;
 use crate::core::NodeId;
 
 use super::disk::{Disk, DiskFile};
+use super::end::End;
 use super::error::{WalError, is_damage, twice};
 use super::identity::Identity;
 use super::reader::Spans;
@@ -30,6 +31,8 @@ pub(super) struct Opened<F> {
     /// Where the next batch goes in the last segment.
     pub(super) position: u64,
     pub(super) place: BatchPlace,
+    /// The recorded end of this log, if it has one.
+    pub(super) recorded: Option<End>,
 }
 
 /// A log that was read. Nothing was written yet.
@@ -110,7 +113,10 @@ pub(super) fn read<D: Disk>(
     let names = twice(|| disk.list(dir)).map_err(WalError::read("list", dir))?;
     let mut sequences: Vec<u64> = names.iter().filter_map(|name| segment::parse_name(name)).collect();
     sequences.sort_unstable();
-    let Some(&last) = sequences.last() else { return Ok(None) };
+    let recorded = End::read(disk, dir)?;
+    let Some(&last) = sequences.last() else {
+        return recorded.map_or(Ok(()), |recorded| recorded.check(dir, None)).map(|()| None);
+    };
 
     let mut replay = Replay::new(memory_limit);
     let mut segments: Vec<SegmentInfo> = Vec::with_capacity(sequences.len());
@@ -143,10 +149,16 @@ pub(super) fn read<D: Disk>(
         }
         segments.push(info.clone());
         if sequence == last {
+            let end = End { store: header.store, segment: last, batch: scan.place.batch - 1 };
+            let recorded = recorded.filter(|recorded| recorded.store == end.store);
+            if let Some(recorded) = recorded {
+                recorded.check(dir, Some((end, scan.position)))?;
+            }
             let (identity, spans) = (replay.identity.take(), std::mem::take(&mut replay.spans));
             let (recovered, evicted) = replay.finish(&info.path, scan.position, scan.torn.clone())?;
             let (position, place) = (scan.position, scan.place);
-            let opened = Opened { recovered, evicted, spans, identity, segments, file, position, place };
+            let opened =
+                Opened { recovered, evicted, spans, identity, segments, file, position, place, recorded };
             return Ok(Some(Read { opened, unsealed, end: scan, content }));
         }
         if !is_sealed {

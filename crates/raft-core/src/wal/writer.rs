@@ -105,7 +105,11 @@ pub(crate) fn serve<D: Disk>(wal: Wal<D>, jobs: &Receiver<impl Into<Job>>, mut r
     let mut writer =
         Writer { wal, jobs, queue: VecDeque::new(), gathered: Vec::new(), pruned: now, reclaimed: now };
     writer.wal.start_filler();
-    if let Err(error) = writer.work(&mut report) {
+    let worked = writer.wal.start_recorder().and_then(|()| writer.work(&mut report));
+    let has_worked = worked.map_err(|error| report(WalEvent::Failed(error))).is_ok();
+    if let Err(error) = writer.wal.stop_recorder()
+        && has_worked
+    {
         report(WalEvent::Failed(error));
     }
     writer.wal.stop_filler();
@@ -182,6 +186,7 @@ impl<D: Disk, J: Into<Job>> Writer<'_, D, J> {
     fn write(&mut self, batch: &mut Batch, report: &mut impl FnMut(WalEvent)) -> Result<(), WalError> {
         let mut waits = false;
         loop {
+            self.wal.check_recorder()?;
             match batch.write(&mut self.wal, report) {
                 Ok(()) => {
                     if waits {

@@ -177,6 +177,7 @@ impl<D: Disk> Wal<D> {
         let crc = segment::finish_batch(&mut self.buffer, header, *position, self.place, records, last);
         self.current.write(&self.buffer)?;
         self.place = BatchPlace { batch: self.place.batch + 1, chain: crc };
+        self.note_end();
         self.stats.syncs += 1;
         self.stats.batches += 1;
         self.stats.bytes += self.buffer.len() as u64;

@@ -10,9 +10,11 @@
 //! | `append` | checks writes, and makes them durable as one batch |
 //! | `rotation` | starts the next segment |
 //! | `compaction` | removes the segments that a snapshot covers |
+//! | `ending` | records how far the log is durable |
 
 mod append;
 mod compaction;
+mod ending;
 mod opening;
 mod rotation;
 
@@ -22,10 +24,12 @@ use std::sync::Arc;
 use crate::core::{Entry, EntryId, HardState, Index, Run, SnapshotMeta};
 use crate::wal::config::WalConfig;
 use crate::wal::disk::Disk;
+use crate::wal::end::EndFile;
 use crate::wal::filler::Filler;
 use crate::wal::identity::Identity;
 use crate::wal::open_segment::OpenSegment;
 use crate::wal::reader::{Catalog, LogReader};
+use crate::wal::recorder::Recorder;
 use crate::wal::remains::Remains;
 use crate::wal::segment::{BatchPlace, SegmentHeader};
 use crate::wal::spares::Spares;
@@ -67,7 +71,7 @@ struct Sealed {
     remains: Option<Remains>,
 }
 
-/// An open log.
+/// An open log. Dropping it records its end, so that the next start detects a shorter log.
 ///
 /// # Invariants
 /// The snapshot never goes back, and a segment is removed only if the snapshot covers its entries.
@@ -86,6 +90,9 @@ pub struct Wal<D: Disk> {
     reusable_bytes: u64,
     /// `None` unless the writer loop runs the log.
     filler: Option<Filler>,
+    end_file: EndFile<D>,
+    /// `None` unless the writer loop runs the log.
+    recorder: Option<Recorder<D>>,
     catalog: Arc<Catalog>,
     current: OpenSegment<D::File>,
     /// The segment before `current`, until there is room for its seal.

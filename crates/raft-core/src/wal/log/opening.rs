@@ -8,6 +8,7 @@ use fiber_runtime::time;
 use crate::core::EntryId;
 use crate::wal::config::{Beginning, ROOM_PAUSE, WalConfig};
 use crate::wal::disk::Disk;
+use crate::wal::end::EndFile;
 use crate::wal::error::{WalError, twice};
 use crate::wal::identity::Identity;
 use crate::wal::open_segment::{Head, NotWritten, OpenSegment, make_segment};
@@ -126,6 +127,8 @@ impl<D: Disk> Wal<D> {
         }
         let sealed = opened.segments.into_iter();
         let wal = Wal {
+            end_file: EndFile::new(&disk, &dir, opened.recorded),
+            recorder: None,
             disk,
             dir,
             config: WalConfig { block_bytes: last.header.block_bytes, ..config },
@@ -193,6 +196,8 @@ impl<D: Disk> Wal<D> {
         let (current, place) = make_segment(&*disk, &dir, &config, header, &head, &mut spares, &mut stats)
             .map_err(NotWritten::into_error)?;
         let wal = Wal {
+            end_file: EndFile::new(&disk, &dir, None),
+            recorder: None,
             disk,
             dir,
             config,

@@ -72,6 +72,7 @@ impl<D: Disk> Wal<D> {
         let remains = full.remains.filter(|_| has_room && full.length <= self.usual_bytes());
         self.sealed.push(Sealed { path: full.path, bytes: full.length, max_index: full.max_index, remains });
         self.place = place;
+        self.note_end();
         self.deferred = false;
         self.catch_up()
     }

@@ -2,6 +2,7 @@
 
 mod crash;
 mod damage;
+mod end;
 mod errors;
 mod faults;
 mod identity;

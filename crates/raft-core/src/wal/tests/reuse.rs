@@ -54,7 +54,7 @@ fn compacted(segments: u64) -> (SimDisk, Log<SimDisk>) {
 }
 
 fn spares(disk: &SimDisk) -> usize {
-    disk.paths().len() - segments(disk).len()
+    disk.paths().iter().filter(|path| path.extension().is_some_and(|kind| kind == "tmp")).count()
 }
 
 #[test]
