@@ -101,10 +101,10 @@ impl Run {
         entries.chunk_by(joins).flat_map(|similar| similar.chunks(MAX_ENTRIES)).map(pack).collect()
     }
 
-    /// The inverse of [`Run::pack`].
+    /// The inverse of [`Run::pack`]. The entries share the memory of the runs.
     pub(crate) fn unpack(runs: &[Run]) -> Vec<Entry> {
         let mut entries = Vec::with_capacity(runs.iter().map(Run::len).sum());
-        runs.iter().for_each(|run| entries.extend(run.entries()));
+        runs.iter().for_each(|run| entries.extend(run.shared_entries()));
         entries
     }
 
@@ -131,7 +131,7 @@ impl Run {
         (self.own.end - self.own.start) as usize
     }
 
-    /// The memory in which the payloads lie, for [`Bytes::slice_ref`].
+    /// The memory in which the payloads lie, for [`Bytes::slice_ref`]. A slice keeps all of it.
     #[inline]
     pub fn buffer(&self) -> &Bytes {
         &self.buffer
@@ -162,8 +162,12 @@ impl Run {
         &self.buffer[self.span(position..position + 1)]
     }
 
-    /// Returns its entries, which share its memory.
+    /// Returns copies of its entries. Each holds only its own payload, so it may be kept.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = Entry> {
+        self.shared_entries().map(|entry| Entry { data: Bytes::copy_from_slice(&entry.data), ..entry })
+    }
+
+    fn shared_entries(&self) -> impl ExactSizeIterator<Item = Entry> {
         self.spans(0..self.len()).enumerate().map(|(position, span)| Entry {
             id: EntryId { index: self.first.index + position as Index, ..self.first },
             kind: self.kind,

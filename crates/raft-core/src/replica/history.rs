@@ -37,7 +37,7 @@ impl std::fmt::Debug for SnapshotCopy {
 impl<S: StateMachine> Replica<S> {
     /// Returns the next entries after `index` that this node has applied, about a MiB of them. They
     /// are empty if it has applied no more. `None` if a snapshot has replaced the first one. Blocks
-    /// the thread.
+    /// the thread. The entries share the memory of one read, so copy those that you keep.
     ///
     /// # Errors
     /// The log is damaged, or cannot be read.

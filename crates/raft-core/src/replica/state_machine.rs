@@ -88,6 +88,7 @@ pub trait StateMachine: Send + 'static {
     }
 
     /// Applies one committed command. All later commands and reads of this node wait for it.
+    /// `command` holds no other memory, so the state may keep it.
     fn apply(&mut self, id: EntryId, command: Bytes) -> Self::Output;
 
     /// As [`apply`](StateMachine::apply), but may refuse a command that this program does not know,
@@ -103,7 +104,7 @@ pub trait StateMachine: Send + 'static {
     /// Applies a few consecutive commands, and adds the result of each to `results`. The replica
     /// calls this method. The default calls [`look_ahead`](StateMachine::look_ahead), and then
     /// [`try_apply`](StateMachine::try_apply) for each. Implement it to read the commands where
-    /// they lie, without a [`Bytes`] for each. Each result shows the replica that it does not hang.
+    /// they lie, without a copy of each. Each result shows the replica that it does not hang.
     ///
     /// # Errors
     /// That of the first command without a result, as for `try_apply`.

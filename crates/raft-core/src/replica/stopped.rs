@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::core::{EntryId, EntryKind, Index, Membership, NodeId};
+use crate::core::{EntryId, EntryKind, Index, Membership, NodeId, Run};
 use crate::snapshot::{SnapshotStore, SnapshotStoreConfig};
 use crate::wal::{self, Disk, Identity, RealDisk, Recovered, WalError};
 
@@ -85,7 +85,7 @@ impl<D: Disk> Stopped<D> {
         }
         for entry in self.log.entries.iter().take_while(|entry| entry.id.index <= until) {
             let result = match entry.kind {
-                EntryKind::Command => machine.try_apply(entry.id, entry.data.clone()).map(drop),
+                EntryKind::Command => machine.apply_run(&Run::from(entry.clone()), &mut Vec::new()),
                 EntryKind::ConfChange => {
                     Membership::decode(&entry.data).map(|list| members = list).map_err(io::Error::other)
                 }

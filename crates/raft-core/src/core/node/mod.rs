@@ -322,8 +322,12 @@ impl Core {
     /// Gives the effects of everything stepped since the last call, in the order to carry them out.
     pub fn take_effects(&mut self) -> std::vec::Drain<'_, Effect> {
         self.flush();
-        for entries in self.effects.iter_mut().filter_map(Effect::entries_mut) {
-            *entries = Run::unpack(&self.effect_runs.pop_front().expect("the effect has its runs"));
+        for effect in &mut self.effects {
+            // A state machine may keep a command, which must not hold the memory of others.
+            let copies = matches!(effect, Effect::Apply { .. });
+            let Some(entries) = effect.entries_mut() else { continue };
+            let runs = self.effect_runs.pop_front().expect("the effect has its runs");
+            *entries = if copies { runs.iter().flat_map(Run::entries).collect() } else { Run::unpack(&runs) };
         }
         self.effects.drain(..)
     }

@@ -40,19 +40,44 @@ fn nothing_is_appended_in_another_term_or_at_a_follower() {
     });
 }
 
+/// A state machine whose results are the addresses at which it reads its commands.
+struct InPlace;
+
+impl StateMachine for InPlace {
+    type Output = usize;
+
+    fn apply(&mut self, id: EntryId, _: Bytes) -> usize {
+        unreachable!("{id:?} is applied alone")
+    }
+
+    fn apply_run(&mut self, commands: &crate::core::Run, results: &mut impl Extend<usize>) -> io::Result<()> {
+        results.extend(commands.payloads().map(|payload| payload.as_ptr().addr()));
+        Ok(())
+    }
+
+    fn freeze(&mut self) -> Box<dyn FrozenState> {
+        Box::new(|_: &mut dyn Write| Ok(()))
+    }
+
+    fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 #[test]
-fn the_state_machine_of_the_leader_gets_the_very_bytes_that_were_appended() {
-    simulate(43, plain, |cluster| {
-        let leader = cluster.leader();
-        let index = cluster.propose(leader, &[1]).unwrap()[0] + 1;
-        let Process { replica, shown, .. } = cluster.machines[leader].process.as_ref().unwrap();
+fn the_state_machine_of_the_leader_gets_runs_of_the_very_bytes_that_were_appended() {
+    Sim::new(43).run(|| {
+        let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");
+        let transport = Arc::new(End(Arc::default()));
+        let replica = Replica::start(config, InPlace, Arc::new(SimDisk::new(43)), transport).unwrap();
+        let index =
+            replica.clone().with_forwarding().propose_indexed(vec![command(1)], soon()).unwrap().0 + 1;
         let buffer = Bytes::from(vec![7; 300 * 8]);
         let commands = buffer.chunks(8).map(|command| buffer.slice_ref(command)).collect();
         let mut appender = replica.append_at(EntryId { term: replica.standing().1, index });
-        appender.append(commands, soon()).wait().unwrap();
-        let lines = shown.lock(|lines| lines.clone());
-        assert!(lines[1..].iter().map(|(_, line)| line.as_ptr()).eq(buffer.chunks(8).map(<[u8]>::as_ptr)));
-        cluster.end();
+        let addresses = appender.append(commands, soon()).wait().unwrap();
+        assert!(addresses.into_iter().eq(buffer.chunks(8).map(|command| command.as_ptr().addr())));
+        replica.stop();
     });
 }
 

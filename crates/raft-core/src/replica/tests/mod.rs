@@ -13,6 +13,7 @@ mod far;
 mod faults;
 mod forwarding;
 mod half_broken;
+mod kept;
 mod members;
 mod reads;
 mod real;
