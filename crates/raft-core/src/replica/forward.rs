@@ -38,9 +38,9 @@ type Proposed<O> = Result<(Index, Vec<O>), Failed<ProposeError>>;
 
 impl<S: StateMachine> Replica<S> {
     /// Returns a handle whose [`propose`](Replica::propose) and
-    /// [`read_barrier`](Replica::read_barrier) work on any node. They wait for a leader until their
-    /// deadline, and forward to it. Commands are sent again only if they were certainly not
-    /// appended.
+    /// [`read_barrier`](Replica::read_barrier) work on any node that has the state. They wait for
+    /// a leader until their deadline, and forward to it. Commands are sent again only if they were
+    /// certainly not appended. A witness has no state to answer from, so it returns `NotLeader`.
     ///
     /// Clones of the result forward, too; other handles of the node do not. A leader accepts
     /// forwarded requests only if its [`RaftService`](super::RaftService) has such a handle. If it

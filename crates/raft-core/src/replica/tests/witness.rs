@@ -87,6 +87,10 @@ fn a_witness_gets_no_transfer_and_serves_nobody() {
             cluster.replica(WITNESS).read_barrier(soon()),
             Err(ReadError::NotLeader { leader: known })
         );
+        let forwarding = cluster.replica(WITNESS).clone().with_forwarding();
+        let proposed = forwarding.propose(vec![command(1)], soon());
+        assert_eq!(proposed, Err(ProposeError::NotLeader { leader: known }));
+        assert_eq!(forwarding.read_barrier(soon()), Err(ReadError::NotLeader { leader: known }));
         let members = cluster.replica(leader).members();
         assert_eq!(Membership::decode(&members.encode()).as_ref(), Ok(&*members));
         assert_eq!((members.needed_protocol(), members.tolerated_failures()), (3, 1));
