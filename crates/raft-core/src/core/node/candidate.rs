@@ -62,6 +62,22 @@ impl Core {
         }
     }
 
+    /// Starts an election at once if this node is the only voter, both of the committed members and
+    /// of its configuration. No other node can lead or hold a lease then. If the configuration
+    /// names other voters, the list may be an old one, and they get an election timeout to say so.
+    #[cfg(feature = "replica")]
+    pub(crate) fn campaign_if_alone(&mut self) {
+        let is_committed = self.members.index() <= self.log.commit();
+        if self.is_only_voter() && is_committed && self.config.voters == [self.config.id] {
+            self.campaign(false);
+            self.announce();
+        }
+    }
+
+    pub(super) fn is_only_voter(&self) -> bool {
+        self.membership().quorum().voters().eq([self.config.id])
+    }
+
     pub(super) fn may_campaign(&self) -> bool {
         self.remembers() && self.is_listed_directory() && self.members.may_campaign(self.config.id)
     }

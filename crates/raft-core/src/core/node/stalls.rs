@@ -188,7 +188,7 @@ impl Core {
 
     /// Ticks that this node waits longer before it campaigns.
     pub(super) fn campaign_delay(&self) -> u32 {
-        if !self.is_stalled() {
+        if !self.is_stalled() || self.is_only_voter() {
             return 0;
         }
         let usual = self.timeout_ticks().saturating_mul(CAMPAIGN_DELAY_TIMEOUTS);

@@ -146,6 +146,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let watchdog = Watchdog::new(&parts.config, parts.stall_timeout);
         core.watch_apply(watchdog.timeout_ticks);
         core.watch_links_and_disk(parts.config.tick);
+        core.campaign_if_alone();
         let mut owner = Owner {
             watchdog,
             membership_driver: MembershipDriver::new(

@@ -315,6 +315,46 @@ fn a_damaged_log_is_refused_at_start() {
 }
 
 #[test]
+fn a_log_that_has_lost_its_end_is_damaged_after_a_stop_and_soon_after_a_write() {
+    for is_graceful in [true, false] {
+        simulate(8, plain, move |mut cluster| {
+            let leader = cluster.leader();
+            let disk = cluster.machines[leader].disk.clone();
+            let path = std::path::Path::new("/data/wal/0000000000000001.wal");
+            let older = disk.content(path).unwrap();
+            cluster.propose(leader, &[1, 2, 3]).unwrap();
+            if is_graceful {
+                cluster.replica(leader).clone().stop();
+            } else {
+                time::sleep(Duration::from_millis(1100));
+            }
+            cluster.crash(leader);
+            let disk = cluster.machines[leader].disk.clone();
+            disk.damage(path, |content| *content = older);
+            assert!(Stopped::open_on(Arc::new(disk), "/data".as_ref()).unwrap_err().is_damage());
+            assert!(cluster.try_start(leader).unwrap_err().is_damage());
+            cluster.end();
+        });
+    }
+}
+
+#[test]
+fn a_lone_node_serves_right_after_its_replay() {
+    Sim::new(1).run(|| {
+        let mut cluster = Cluster::with(1, 1, 1, |config| config.core.election_ticks = 500);
+        for replay in [Duration::ZERO, Duration::from_secs(2)] {
+            let began = time::now();
+            cluster.wait("a read", |it| it.replica(0).read_barrier(soon()).ok());
+            assert!(time::now() < began + replay + Duration::from_millis(100), "{:?}", time::now() - began);
+            cluster.propose(0, &[SLOW; 4]).unwrap();
+            cluster.crash(0);
+            cluster.start(0);
+        }
+        cluster.end();
+    });
+}
+
+#[test]
 fn a_stopped_node_releases_its_directory() {
     simulate(9, plain, |mut cluster| {
         let leader = cluster.leader();
