@@ -9,6 +9,9 @@
 //!   the writer   NAME.part ──► synced, read again ──► NAME.backup ──► the oldest ones are removed
 //! ```
 //!
+//! A node that has failed may not be chosen again for a long time. So when a later backup exists,
+//! it tests its own directory or bucket, and withdraws its failure if that works.
+//!
 //! Nodes that see different members may both write. Then there is a backup more. `series.rs`
 //! decides which files of the directory are backups of this cluster. In a cluster with shards, the
 //! members of shard 0 write the keys of all shards, and the others write nothing.
@@ -48,6 +51,9 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
 /// A node that has failed does not try again before this time, or the next backup.
 const LONGEST_REST: Duration = Duration::from_secs(600);
+
+/// Pause between two tests whether the cause of a failure has ended.
+const RECHECK_PAUSE: Duration = Duration::from_secs(3);
 
 /// How long the leader may take to confirm that the state is the newest.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -128,11 +134,51 @@ impl Backups {
                 });
             }
             match next_step(self.group.id().0, &self.reporter.overview(), now_ms(), interval) {
-                Step::Wait(pause) => self.group.stop.sleep(pause),
+                Step::Wait(pause) => self.rest(&series, pause),
                 // The pause does not depend on the date, or on what happens in the directory.
-                Step::Write if self.write_one(&series) => self.group.stop.sleep(interval),
+                Step::Write if self.write_one(&series) => self.rest(&series, interval),
                 Step::Write => self.group.stop.sleep(SHORTEST_PAUSE),
             }
+        }
+    }
+
+    /// Waits for `pause`, and meanwhile withdraws the failures whose causes have ended.
+    fn rest(&self, series: &Series, pause: Duration) {
+        let failures = &self.group.failures;
+        let end = time::now() + pause;
+        while !self.group.is_stopping() && time::now() < end {
+            if failures.is_lasting(Job::Backup) && self.has_recovered(series) {
+                failures.clear(Job::Backup);
+                self.reporter.update_backup(|status| status.problem.clear());
+                self.journal.note_event(format!("Node {} can write backups again.", self.group.id()));
+            }
+            if failures.is_lasting(Job::BackupPrune) {
+                // No backup has the present time, so one more of the others stays.
+                let keep = self.config.settings.backup_keep.saturating_add(1);
+                failures.note(Job::BackupPrune, &offload(|| self.prune(series, now_ms(), keep)));
+            }
+            let left = end.saturating_duration_since(time::now());
+            let has_failed = failures.is_lasting(Job::Backup) || failures.is_lasting(Job::BackupPrune);
+            self.group.stop.sleep(if has_failed { left.min(RECHECK_PAUSE) } else { left });
+        }
+    }
+
+    /// Whether a member has a backup from after the failure of this node, and this node can write
+    /// to its directory or bucket.
+    fn has_recovered(&self, series: &Series) -> bool {
+        let members = self.reporter.overview();
+        let failed_ms = members[0].backup.as_ref().map_or(0, |own| own.failed_ms);
+        // The name of a backup has only whole seconds.
+        let is_later = |backup: &BackupStatus| backup.last_ms / 1000 >= failed_ms / 1000;
+        members.iter().filter_map(|member| member.backup.as_ref()).any(is_later)
+            && offload(|| self.try_destination(&series.part())).is_ok()
+    }
+
+    /// Creates and removes the file `part`. Blocks the thread.
+    fn try_destination(&self, part: &str) -> io::Result<()> {
+        match self.bucket.location() {
+            Location::Directory(directory) => self.begin_file(directory, part)?.file().write_all(b"\n"),
+            Location::S3(_) => Ok(self.bucket.put(part, b"\n").and_then(|()| self.bucket.delete(part))?),
         }
     }
 
@@ -189,9 +235,7 @@ impl Backups {
             Location::Directory(directory) => self.write_file(parts, directory, &series.part(), &file)?,
             Location::S3(_) => self.write_object(parts, &file)?,
         };
-        let remove = |old: &String| self.bucket.delete(old).map_err(io::Error::from);
-        let obsolete = series.obsolete(last_ms, self.config.settings.backup_keep);
-        let pruned = obsolete.and_then(|names| names.iter().map(remove).fold(Ok(()), Result::and));
+        let pruned = self.prune(series, last_ms, self.config.settings.backup_keep);
         if let Err(error) = &pruned {
             tracing::warn!(target: "kvserver::admin::backups", %error, "an old backup cannot be removed");
         }
@@ -202,11 +246,23 @@ impl Backups {
         Ok((status, keys, bytes))
     }
 
-    /// Writes a backup under the name `part`, and renames it. Returns its keys and bytes.
-    fn write_file(&self, parts: Parts, directory: &Path, part: &str, name: &str) -> io::Result<(u64, u64)> {
+    /// Removes the [obsolete](Series::obsolete) backups. Blocks the thread.
+    fn prune(&self, series: &Series, time_ms: u64, keep: usize) -> io::Result<()> {
+        let remove = |old: &String| self.bucket.delete(old).map_err(io::Error::from);
+        series.obsolete(time_ms, keep)?.iter().map(remove).fold(Ok(()), Result::and)
+    }
+
+    /// Creates the file `part`, if the disk has room for a backup.
+    fn begin_file(&self, directory: &Path, part: &str) -> io::Result<NewFile> {
         durable::create_directory(directory, 0o700).map_err(durable::explain_read_only)?;
         let new = NewFile::at(directory.join(part)).map_err(durable::explain_read_only)?;
         self.check_room(directory, self.group.store.summary().live_bytes)?;
+        Ok(new)
+    }
+
+    /// Writes a backup under the name `part`, and renames it. Returns its keys and bytes.
+    fn write_file(&self, parts: Parts, directory: &Path, part: &str, name: &str) -> io::Result<(u64, u64)> {
+        let new = self.begin_file(directory, part)?;
         let bytes = self.fill(parts, new.file(), || self.check_room(directory, 2 * LOOK_BYTES))?;
         let totals = Totals::verify(new.file())?;
         new.finish(&directory.join(name))?;

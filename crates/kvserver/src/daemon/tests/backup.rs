@@ -133,3 +133,22 @@ fn scheduled_backups_replace_only_those_of_their_cluster_and_a_failure_is_shown(
         execute_one(node, put("key", "value")).unwrap();
     });
 }
+
+#[test]
+fn a_failed_backup_is_withdrawn_by_each_node_when_the_directory_works_again() {
+    in_simulation(|| {
+        let parent = tempfile::tempdir().unwrap();
+        let directory = parent.path().join("backups");
+        std::fs::write(&directory, "a file is in the way").unwrap();
+        let settings = [("backup_dir", directory.to_str().unwrap()), ("backup_interval_ms", "10s")];
+        let cluster = Cluster::start(3, &settings);
+        let failing =
+            || cluster.running().filter(|node| node.status().note.contains("backup has failed")).count();
+        wait("three failures", || (failing() == 3).then_some(()));
+        std::fs::remove_file(&directory).unwrap();
+        wait("the end of the failures", || (failing() == 0).then_some(()));
+        assert!(cluster.running().all(|node| node.status().backup.unwrap().problem.is_empty()));
+        let names = Vec::from_iter(directory.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+        assert!(names.len() == 1 && names[0].extension().unwrap() == "backup", "{names:?}");
+    });
+}
