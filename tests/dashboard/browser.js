@@ -39,4 +39,27 @@ async function layoutFaults(page) {
   return backgrounds.size === 2 ? found : ["the dark page is like the light one"];
 }
 
-module.exports = { launch, layoutFaults, shows, tile };
+// Returns the cells of the members and the shards that take more than three lines, or reach beyond their card.
+async function squeezedCells(page) {
+  const usual = page.viewportSize(), found = [];
+  for (const width of [901, 960, 1024, 1201, 1280]) {
+    await page.setViewportSize({ width, height: 800 });
+    const cells = await page.evaluate(() => [...document.querySelectorAll(".wide td")].filter(cell => {
+      const text = document.createRange();
+      text.selectNodeContents(cell);
+      const { height, right } = text.getBoundingClientRect();
+      return height > 3 * parseFloat(getComputedStyle(cell).lineHeight) || right > cell.closest(".card").getBoundingClientRect().right;
+    }).map(cell => cell.textContent));
+    found.push(...cells.map(cell => `${cell} at ${width} px`));
+  }
+  await page.setViewportSize(usual);
+  return found;
+}
+
+// Waits until the text of an element has changed.
+async function changes(page, selector) {
+  const text = () => page.locator(selector).innerText(), before = await text();
+  await waitFor(`a change of ${selector}`, async () => await text() !== before);
+}
+
+module.exports = { changes, launch, layoutFaults, shows, squeezedCells, tile };

@@ -2,7 +2,7 @@
 // goes on with the cluster of the one before.
 const assert = require("node:assert/strict");
 const { after, before, test } = require("node:test");
-const { launch, layoutFaults, shows, tile } = require("./browser.js");
+const { changes, launch, layoutFaults, shows, squeezedCells, tile } = require("./browser.js");
 const { Cluster, connect, waitFor } = require("./cluster.js");
 
 const MARKUP = "<img/src=x/onerror=alert(1)>";
@@ -69,7 +69,7 @@ test("a healthy cluster shows its leader, its reserves and its backup", async ()
   await shows(page, tile("Fault tolerance"), /1 node\s+may still fail, or any zone/);
   await shows(page, tile("CPU"), /%\s+of a core on node \d/);
   await shows(page, "#node-memory .legend", /node 0 [\d.]+ MiB\s+node 1 [\d.]+ MiB\s+node 2 [\d.]+ MiB/);
-  await shows(page, tile("Memory"), /%\s+of \d/);
+  await shows(page, tile("Memory"), /%\s+[\d.]+ \w+ of \d.* on node \d/);
   await shows(page, tile("Disk"), /%\s+\d.* free/);
   await shows(page, tile("Last good backup"), /\d s ago/);
   await shows(page, tile("Archive"), /\d s behind/);
@@ -87,8 +87,45 @@ test("the page fits 390 px and has contrast, light and dark", async () => {
   assert.deepEqual(await layoutFaults(page), []);
 });
 
+const focused = () => page.evaluate(() => document.activeElement.textContent);
+const selection = () => page.evaluate(() => getSelection().toString().trim());
+
+test("the keyboard reaches the links, and a refresh keeps the focus and the selection", async () => {
+  await page.reload();
+  await shows(page, row(other), /up/);
+  const stops = [];
+  while (stops.length < 20 && stops.at(-1) !== `Node ${other.id}`) {
+    await page.keyboard.press("Tab");
+    stops.push(await focused());
+    if (stops.at(-1) === "15 min") await page.keyboard.press("Enter");
+  }
+  assert.deepEqual(stops.slice(0, 7), ["Verdict", "Metrics", "Status", "Readiness", "5 min", "15 min", "1 hour"]);
+  assert.equal(await page.locator("#ranges [aria-current=true]").innerText(), "15 min");
+  await changes(page, row(other));
+  assert.equal(await focused(), `Node ${other.id}`);
+
+  // The text of the state changes in each refresh, and the address never does.
+  for (const [label, pattern] of [["State", /^up \d+ (s|min)$/], ["Redis address", new RegExp(`^127.0.0.1:${other.resp}$`)]]) {
+    await page.locator(`${row(other)} [data-label="${label}"]`).click({ clickCount: 3 });
+    await changes(page, row(other));
+    assert.match(await selection(), pattern);
+  }
+});
+
+test("a frozen node loses its verdict before a refresh times out, and gets it back", async () => {
+  process.kill(watched.process.pid, "SIGSTOP");
+  const abandoned = [];
+  page.on("requestfailed", request => abandoned.push(request.url()));
+  await shows(page, "#verdict", /^No connection/);
+  assert.deepEqual(abandoned.filter(url => !url.endsWith("/livez")), []);
+  process.kill(watched.process.pid, "SIGCONT");
+  await shows(page, "#verdict", /^Healthy/);
+});
+
 test("a killed leader shows as down, and its traffic stays in the plots", async () => {
   const before = (await history(watched)).points;
+  const event = page.locator("#events td", { hasText: "became the leader" }).first(), selected = await event.innerText();
+  await event.click({ clickCount: 3 });
   await cluster.kill(leader);
   await shows(page, "#verdict", new RegExp(`^Degraded 2 of 3 nodes are up[^]*Node ${leader.id} is down`));
   await shows(page, tile("Fault tolerance"), /0 nodes/);
@@ -97,12 +134,15 @@ test("a killed leader shows as down, and its traffic stays in the plots", async 
   await shows(page, row(leader), /down, seen \d\d:\S+\s+voter\s+zone-\d\s+–/);
   await shows(page, "#events", new RegExp(`Node ${leader.id} is down[^]*became the leader[^]*became the leader`));
   assert.deepEqual((await history(watched)).points.slice(0, before.length), before);
+  assert.equal(await selection(), selected, "new events have moved the selected one");
+  assert.deepEqual(await squeezedCells(page), []);
 });
 
 test("an outage shows as failed requests, not as no traffic", async () => {
   await cluster.kill(other);
   await shows(page, "#verdict", /^Unavailable 1 of 3 nodes is up[^]*No quorum: 1 of 3 voters is reachable/);
   await shows(page, tile("Fault tolerance"), /No quorum/);
+  await shows(page, "#members", /zone-0[^]*zone-1[^]*zone-2/);
   const call = await connect(watched);
   assert.match(await call("SET", "a", "b"), /^(CLUSTERDOWN|TRYAGAIN|NOTEXECUTED|UNKNOWN)/);
   await call();
@@ -126,6 +166,7 @@ test("the page says when its own node is gone, and links to the others", async (
   await cluster.kill(watched);
   await shows(page, "#verdict", new RegExp(`^No connection Node ${watched.id} does not answer`));
   assert.equal(await page.locator(`${row(leader)} a`).getAttribute("href"), leader.url);
+  assert.doesNotMatch(await text("#members"), /\bup \d/);
   assert.equal(await page.locator("#sharding").isVisible(), false);
   assert.deepEqual(complaints, []);
 });

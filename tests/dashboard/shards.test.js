@@ -1,9 +1,9 @@
-// The dashboard and `kvctl health` with two shards of three nodes and a password.
+// The dashboard and `kvctl health` with a password and two shards, of which the second has a witness.
 // `.ci/steps/dashboard` runs it. Each test goes on with the store of the one before.
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const { after, before, test } = require("node:test");
-const { launch, layoutFaults, shows, tile } = require("./browser.js");
+const { launch, layoutFaults, shows, squeezedCells, tile } = require("./browser.js");
 const { Cluster, connect, waitFor } = require("./cluster.js");
 
 const MARKUP = "<img/src=x/onerror=alert(1)>";
@@ -24,7 +24,7 @@ async function logIn(node) {
 before(async () => {
   const settings = ["election_ms=1000", "cluster_port_offset=0", `password=${PASSWORD}`, "cluster_secret=a-secret-of-both-shards"];
   [first, second] = [await Cluster.start(process.env.KVSERVER, 3, ["cluster=first", ...settings]),
-    await Cluster.start(process.env.KVSERVER, 3, [`cluster=${MARKUP}`, ...settings])];
+    await Cluster.start(process.env.KVSERVER, 3, [`cluster=${MARKUP}`, "node2witness=on", ...settings])];
   await first.shardWith(second);
   browser = await launch();
   page = await browser.newPage({ viewport: { width: 1280, height: 900 }, httpCredentials: { username: "default", password: PASSWORD } });
@@ -81,10 +81,25 @@ test("a dead follower of the other shard degrades the store", async () => {
   await second.kill(follower);
   await shows(page, "#verdict", new RegExp(`^Degraded 5 of 6 nodes are up[^]*Shard 1: node ${follower.id} is down`));
   await shows(page, tile("Fault tolerance"), /0 nodes\s+the next failure in shard 1 is an outage/);
+  assert.deepEqual(await squeezedCells(page), []);
   const { code, stdout } = await first.ctl("health");
   assert.match(stdout, /^degraded: 5 of 6[^]*shard 0 \(first\): healthy, 1 voter may fail\nshard 1 .*: degraded, no voter may fail\n$/);
   assert.equal(code, 4);
   assert.match((await first.ctl("status")).stdout, /^shard 0 \(first\), slots/, "a pipe gets no verdict");
+});
+
+test("a witness that is left alone is counted, and its page has the verdict", async () => {
+  const witness = second.nodes[2], alone = await browser.newPage();
+  alone.on("pageerror", error => complaints.push(error.message));
+  await alone.goto(witness.url);
+  await shows(alone, "#verdict", /^Degraded 5 of 6 nodes are up/);
+  await Promise.all(second.nodes.slice(0, 2).map(node => second.kill(node)));
+  for (const shown of [page, alone]) await shows(shown, "#verdict", /^Unavailable 4 of 6 nodes are up[^]*Shard 1: no quorum: 1 of 3 voters/);
+  await shows(page, "#members", /Shard 1\s+Node 2\s+up .*witness/);
+  await shows(alone, "#members", /Node 0\s+no answer[^]*Node 1\s+no answer[^]*Node 2\s+up .*witness/);
+  assert.deepEqual(await layoutFaults(alone), []);
+  assert.match((await first.ctl("health")).stdout, /^unavailable: 4 of 6[^]*no quorum: 1 of 3/);
+  await alone.close();
 });
 
 test("a dead shard is red, and its move waits for it", async () => {
@@ -98,5 +113,35 @@ test("a dead shard is red, and its move waits for it", async () => {
   second.nodes.forEach(node => second.run(node));
   await shows(page, "#shards", /No slots are moving[^]*Shard 0.*8,091\s+100-199, 201-8191[^]*Shard 1.*8,293\s+0-99, 200, 8192-16383/);
   await shows(page, "#verdict", /^Healthy/);
+  assert.deepEqual(complaints, []);
+});
+
+test("a browser with a wrong password is told so, also without a majority", async () => {
+  // Returns the status and the text that a browser gets with a password.
+  const open = async password => {
+    const other = await browser.newPage({ httpCredentials: { username: "default", password } });
+    const response = await other.goto(watched.url);
+    if (response.ok()) await shows(other, "#members", /Node 0/);
+    const answer = `${response.status()} ${await other.locator("body").innerText()}`;
+    await other.close();
+    return answer;
+  };
+  assert.match(await open("wrong-one"), /^401 wrong user name or password/);
+  await Promise.all(first.nodes.slice(1).map(node => first.kill(node)));
+  await shows(page, "#verdict", /Shard 0: no quorum/);
+  assert.match(await open("wrong-one"), /^401 wrong user name or password/);
+  assert.match(await open(PASSWORD), /^200 [^]*Unavailable/);
+  assert.match(await (await get("")).text(), /^log in as a user/);
+});
+
+test("a node that starts without a majority says that it cannot check the login", async () => {
+  await first.kill(watched);
+  await shows(page, "#verdict", /^No connection/);
+  assert.doesNotMatch(await page.locator("main").innerText(), /healthy|\bup \d/);
+  first.run(watched);
+  await waitFor("the node", async () => (await get("livez")).ok);
+  await page.reload();
+  await shows(page, "#verdict", /cannot check the login/);
+  assert.equal(await page.locator("main").isVisible(), false);
   assert.deepEqual(complaints, []);
 });

@@ -63,9 +63,13 @@ impl Guard {
     }
 }
 
-/// Makes a browser ask for a name and a password.
-pub(super) fn challenge() -> Response {
-    let text = "log in as a user of the store, such as default. /verdict, /status and /metrics need no login";
+/// Makes a browser ask for a name and a password. `login` is the one that was refused.
+pub(super) fn challenge(login: Option<&Credentials>) -> Response {
+    let reason = match login {
+        Some(_) => "wrong user name or password, or the user is turned off",
+        None => "log in as a user of the store, such as default",
+    };
+    let text = format!("{reason}. /verdict, /status and /metrics need no login");
     Response { header: Some(CHALLENGE), ..Response::text(401, text) }
 }
 

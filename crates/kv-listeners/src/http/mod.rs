@@ -2,7 +2,7 @@
 //!
 //! | path | answer |
 //! |---|---|
-//! | `/` | The dashboard, with the files in `dashboard/` |
+//! | `/` | The dashboard, with the files in `dashboard/`; at a witness, `witness.html` |
 //! | `/overview`, `/history` | what the dashboard shows, JSON |
 //! | `/cluster`, `/shards` | all members and all shards, JSON |
 //! | `/verdict` | whether the whole store is healthy, and its problems, JSON |
@@ -12,7 +12,7 @@
 //! | `/status` | where the node stands, JSON |
 //! | `/version` | which program this is, JSON |
 //!
-//! If the store has a password, the first three need a login.
+//! If the store has a password, the first three need a login at a data node.
 //!
 //! HTTP/1.1 with keep-alive, `GET` and `HEAD`. Everything a client can make longer has a limit and
 //! everything it can make slower has a deadline, from the first byte on.

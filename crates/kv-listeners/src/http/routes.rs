@@ -22,7 +22,7 @@ pub(super) struct Pages {
 type Page = fn(&Pages) -> Response;
 
 const PAGES: &[(&str, Page)] = &[
-    ("/", |_| Response::file("text/html; charset=utf-8", include_str!("dashboard/index.html"))),
+    ("/", Pages::dashboard),
     ("/overview", |pages| Response::json(&pages.node.dashboard_overview())),
     ("/history", |pages| Response::json(&pages.node.dashboard_history())),
     ("/verdict", |pages| Response::json(&pages.node.verdict())),
@@ -44,8 +44,9 @@ const GUARDED: &[&str] = &["/", "/overview", "/history"];
 const PROBES: &[&str] = &["/livez", "/readyz"];
 
 /// The pages that need the users or the map of the shards, which a witness does not have.
-const NEED_DATA: &[&str] = &["/", "/overview", "/history", "/verdict", "/shards"];
+const NEED_DATA: &[&str] = &["/overview", "/history", "/shards"];
 
+const HTML: &str = "text/html; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// What the dashboard loads: path, content type and text.
@@ -53,6 +54,9 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/dashboard/icon.svg", "image/svg+xml", include_str!("dashboard/icon.svg")),
     ("/dashboard/style.css", "text/css; charset=utf-8", include_str!("dashboard/style.css")),
     ("/dashboard/main.js", SCRIPT, include_str!("dashboard/main.js")),
+    ("/dashboard/witness.js", SCRIPT, include_str!("dashboard/witness.js")),
+    ("/dashboard/polling.js", SCRIPT, include_str!("dashboard/polling.js")),
+    ("/dashboard/patch.js", SCRIPT, include_str!("dashboard/patch.js")),
     ("/dashboard/summary.js", SCRIPT, include_str!("dashboard/summary.js")),
     ("/dashboard/tables.js", SCRIPT, include_str!("dashboard/tables.js")),
     ("/dashboard/plot.js", SCRIPT, include_str!("dashboard/plot.js")),
@@ -71,9 +75,10 @@ impl Pages {
         if NEED_DATA.contains(&path) && self.node.is_witness() {
             return Response::text(404, "this node is a witness: a data node has this page");
         }
-        if GUARDED.contains(&path) {
+        // The page of a witness shows only what needs no login.
+        if GUARDED.contains(&path) && !self.node.is_witness() {
             match self.guard.check(&self.node, request.login.as_ref(), peer) {
-                Admission::Refused => return challenge(),
+                Admission::Refused => return challenge(request.login.as_ref()),
                 // The page itself has no figures, and shows `/verdict` meanwhile.
                 Admission::Undecided if path != "/" => {
                     return Response::text(
@@ -100,6 +105,15 @@ impl Pages {
                 ..Response::text(405, "only GET and HEAD are answered here")
             },
         }
+    }
+
+    fn dashboard(&self) -> Response {
+        let page = if self.node.is_witness() {
+            include_str!("witness.html")
+        } else {
+            include_str!("dashboard/index.html")
+        };
+        Response::file(HTML, page)
     }
 
     fn status(&self) -> Response {

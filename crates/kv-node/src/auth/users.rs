@@ -25,7 +25,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 pub enum Admission {
     Admitted,
     Refused,
-    /// The node may lack changes of the users, and no leader reports them.
+    /// The node has not known the users since its start, and no leader reports them.
     Undecided,
 }
 
@@ -155,20 +155,22 @@ impl Auth {
     }
 
     /// Checks the name and the password of a browser, if the user `default` needs a password.
+    /// Without an answer of a leader, the users that this node knows decide.
     pub fn admit_browser(&self, login: Option<(&[u8], &[u8])>) -> Admission {
         let judge = |users: &Directory| {
             let logs_in = login.is_some_and(|(name, password)| users.log_in(name, password).is_some());
             if logs_in || users.default_user().is_open() { Admission::Admitted } else { Admission::Refused }
         };
         let is_current = self.group.knows_users();
-        let knew_users = self.group.knew_users();
-        let own = match judge(&self.known_users()) {
-            admission if knew_users && (admission == Admission::Admitted || login.is_none()) => admission,
+        let own = if self.group.knew_users() { judge(&self.known_users()) } else { Admission::Undecided };
+        let is_certain = match own {
+            Admission::Admitted => is_current,
             // The user may be new.
-            _ => Admission::Undecided,
+            Admission::Refused => is_current && login.is_none(),
+            Admission::Undecided => false,
         };
         let has_leader = self.group.replica.get().is_some_and(|it| it.standing().2.is_some());
-        if !has_leader || (is_current && own != Admission::Undecided) {
+        if is_certain || !has_leader {
             return own;
         }
         self.users_for_login().map_or(own, |users| judge(&users))

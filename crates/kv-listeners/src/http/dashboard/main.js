@@ -1,23 +1,15 @@
-// The dashboard: reads JSON from the node that serves it, and shows it. telemetry/dashboard/ makes the JSON.
+// The dashboard: shows the JSON of the node that serves it. The module `dashboard` of kv-admin makes that JSON.
 
 import { showPlots } from "./plot.js";
-import { showBanner, showSummary, showVerdict } from "./summary.js";
+import { poll, read } from "./polling.js";
+import { showBanner, showSummary, showTiles, showVerdict } from "./summary.js";
 import { showLists, showMembers, showShards } from "./tables.js";
 import { clock, nodeLabel, sentence } from "./text.js";
 
-const PAUSE_MS = 2000;
-const TIMEOUT_MS = 8000;
+const main = document.querySelector("main");
 
 // The last answers.
 let view = null, history = null, shards = null;
-
-// Paths are relative, so that the page works behind a proxy.
-async function read(path) {
-  // A URL with a name and a password, as in a bookmark, cannot be the base of a request.
-  const response = await fetch(new URL(path, location.origin + location.pathname), { signal: AbortSignal.timeout(TIMEOUT_MS) });
-  if (!response.ok) throw Object.assign(new Error(`${path} answers with status ${response.status}`), { status: response.status });
-  return response.json();
-}
 
 function showSilence(error) {
   const text = view
@@ -26,11 +18,21 @@ function showSilence(error) {
   showBanner("bad", "No connection", text, [error.message]);
 }
 
+// The last figures and the links stay, but no state that may have changed since.
+function showAsStale() {
+  const stale = { ...view, is_stale: true };
+  main.classList.add("stale");
+  showTiles(stale);
+  showMembers(stale);
+  showShards(shards, stale);
+}
+
 // The verdict needs no login, so it is there when the rest is refused.
 async function showFailure(error) {
-  const reason = { 401: "Reload the page to log in again.", 503: "The rest of the page follows when this node has caught up." }[error.status];
-  const verdict = reason && await read("verdict").catch(() => null);
-  return verdict ? showVerdict(verdict, reason) : showSilence(error);
+  if (view) showAsStale();
+  const advice = { 401: "Reload the page to log in again.", 503: "The rest of the page follows when it has a leader." }[error.status];
+  const verdict = advice && await read("verdict").catch(() => null);
+  return verdict ? showVerdict(verdict, `${sentence(error.reason)} ${advice}`) : showSilence(error);
 }
 
 // Adds the members of all shards in one list, each with its shard and its latest CPU usage.
@@ -48,18 +50,13 @@ function withNames(timeline) {
 }
 
 async function refresh() {
-  const main = document.querySelector("main");
-  try {
-    const next = await read("overview");
-    // The history changes once in a period, and is much longer.
-    if (next.history_ms !== view?.history_ms) history = withNames(await read("history"));
-    view = withMembers(next);
-    // Other shards that do not answer must not hide this one.
-    shards = view.is_sharded ? await read("shards").catch(() => shards) : null;
-  } catch (error) {
-    main.classList.add("stale");
-    return showFailure(error);
-  }
+  const next = await read("overview");
+  // The history changes once in a period, and is much longer.
+  if (next.history_ms !== view?.history_ms) history = withNames(await read("history"));
+  view = withMembers(next);
+  // Other shards that do not answer must not hide this one.
+  shards = view.is_sharded ? await read("shards").catch(() => shards) : null;
+  main.hidden = false;
   main.classList.remove("stale");
   showSummary(view);
   showPlots(history, view);
@@ -68,13 +65,5 @@ async function refresh() {
   showLists(view);
 }
 
-async function poll() {
-  try {
-    await refresh();
-  } finally {
-    setTimeout(poll, PAUSE_MS);
-  }
-}
-
 for (const name of ["hashchange", "resize"]) addEventListener(name, () => view && showPlots(history, view));
-poll();
+poll(refresh, showFailure);

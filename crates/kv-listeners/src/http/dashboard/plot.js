@@ -1,7 +1,8 @@
 // The plots of the whole store, and those of each node of a shard. A legend has the figures of the
 // last minute, or those at the pointer.
 
-import { NONE, bytes, clock, colour, compact, element, latency, number, percent, show } from "./text.js";
+import { show } from "./patch.js";
+import { NONE, bytes, clock, colour, compact, element, latency, number, percent } from "./text.js";
 
 // In pixels. The height is also in style.css.
 const HEIGHT = 150, LEFT = 52, RIGHT = 6, TOP = 10, BOTTOM = 20;

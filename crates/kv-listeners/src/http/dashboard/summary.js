@@ -1,6 +1,7 @@
 // The top of the page: the verdict and the tiles. The node judges (verdict/); the page only shows.
 
-import { NONE, bar, bytes, count, duration, element, moment, nodeLabel, number, percent, sentence, show } from "./text.js";
+import { show } from "./patch.js";
+import { NONE, bar, bytes, count, duration, element, moment, nodeLabel, number, percent, sentence } from "./text.js";
 
 export const LEVELS = { healthy: "good", degraded: "warning", starting: "warning", unavailable: "bad" };
 
@@ -40,7 +41,8 @@ function tile(title, value, level, detail, share) {
 
 const named = shards => `${shards.length === 1 ? "shard" : "shards"} ${shards.map(shard => shard.id).join(", ")}`;
 
-function leaderTile({ verdict: { shards }, members, is_sharded: isSharded }) {
+function leaderTile({ verdict: { shards }, members, is_sharded: isSharded, is_stale: isStale }) {
+  if (isStale) return tile(isSharded ? "Leaders" : "Leader", "Unknown", "quiet", "");
   if (isSharded) {
     const without = shards.filter(shard => shard.leader === null), led = `${shards.length - without.length} of ${shards.length}`;
     return without.length === 0 ? tile("Leaders", led, "", "one in each shard") : tile("Leaders", led, "bad", `none in ${named(without)}`);
@@ -51,7 +53,8 @@ function leaderTile({ verdict: { shards }, members, is_sharded: isSharded }) {
   return tile("Leader", `Node ${leader}`, "", zone ? `${term}, ${zone}` : term);
 }
 
-function toleranceTile({ verdict: { spare_voters: spare, shards }, members, is_sharded: isSharded }) {
+function toleranceTile({ verdict: { spare_voters: spare, shards }, members, is_sharded: isSharded, is_stale: isStale }) {
+  if (isStale) return tile("Fault tolerance", "Unknown", "quiet", "");
   const where = isSharded ? ` in ${named(shards.filter(shard => shard.spare_voters === spare))}` : "";
   if (spare === null) return tile("Fault tolerance", "No quorum", "bad", `a majority must be up${where}`);
   if (spare === 0) return tile("Fault tolerance", "0 nodes", "warning", `the next failure${where} is an outage`);
@@ -68,7 +71,8 @@ function cpuTile(view) {
 function memoryTile(view) {
   const most = fullest(view, memoryOfData, memoryOfProcess);
   if (!most) return tile("Memory", NONE, "", "");
-  return tile("Memory", percent(most.share), levelOf(view, "memory", "out_of_memory"), `of ${bytes(most.total)} ${most.of}`, most.share);
+  const amount = `${bytes(most.used)} of ${bytes(most.total)} ${most.of} on ${nodeLabel(most.member, view)}`;
+  return tile("Memory", percent(most.share), levelOf(view, "memory", "out_of_memory"), amount, most.share);
 }
 
 function diskTile(view) {
@@ -108,9 +112,14 @@ function keysTile({ verdict: { keys, shards } }) {
   return tile("Keys", number(keys), "", `${bytes(shards.reduce((sum, shard) => sum + shard.live_bytes, 0))} of data`);
 }
 
+export function showTiles(view) {
+  show("tiles", ...[leaderTile, toleranceTile, keysTile, cpuTile, memoryTile, diskTile, backupTile, archiveTile].map(make => make(view)));
+}
+
 export function showSummary(view) {
   const own = nodeLabel({ id: view.node, shard: view.shard }, view);
-  document.getElementById("identity").textContent = `Cluster ${view.verdict.shards[0].name} · seen from ${own} · version ${view.version}`;
+  const remark = view.is_member ? "" : element("b", "bad", ", which is no member");
+  show("identity", `Cluster ${view.verdict.shards[0].name} · seen from ${own}`, remark, ` · version ${view.version}`);
   showVerdict(view.verdict);
-  show("tiles", ...[leaderTile, toleranceTile, keysTile, cpuTile, memoryTile, diskTile, backupTile, archiveTile].map(make => make(view)));
+  showTiles(view);
 }

@@ -1,7 +1,8 @@
 // The tables of the page: members, shards, events, the slow log and commands.
 
+import { show } from "./patch.js";
 import { LEVELS } from "./summary.js";
-import { NONE, bar, bytes, colour, count, duration, element, latency, moment, number, percent, show } from "./text.js";
+import { NONE, bar, bytes, colour, count, duration, element, latency, moment, number, percent } from "./text.js";
 
 const SLOTS = 16384;
 
@@ -11,8 +12,8 @@ const ROWS = 20;
 // Rows of the events.
 const EVENTS = 100;
 
-// Columns are [title, class, the content for a row].
-function table(className, columns, rows, whenEmpty) {
+// Columns are [title, class, the content for a row]. `key` tells a row from the others in each refresh.
+export function table(className, columns, rows, key, whenEmpty) {
   if (rows.length === 0) return element("p", "quiet", whenEmpty);
   const cell = (row, [title, className, content]) => {
     const made = element("td", className, content(row) ?? NONE);
@@ -20,20 +21,27 @@ function table(className, columns, rows, whenEmpty) {
     return made;
   };
   const head = element("tr", "", ...columns.map(([title, className]) => element("th", className, title)));
-  const body = rows.map(row => element("tr", "", ...columns.map(column => cell(row, column))));
+  const body = rows.map(row => {
+    const made = element("tr", "", ...columns.map(column => cell(row, column)));
+    made.dataset.key = key(row);
+    return made;
+  });
   return element("table", className, element("thead", "", head), element("tbody", "", ...body));
 }
 
 // The text, as a link to the dashboard of a member unless that is this page.
-function link(text, member, view) {
+export function link(text, member, view) {
   const url = `${location.protocol}//${member?.http ?? ""}/`;
   const isLink = member && !(member.id === view.node && member.shard === view.shard) && URL.canParse(url);
   return Object.assign(element(isLink ? "a" : "b", "", text), isLink ? { href: url } : {});
 }
 
+const unknown = () => element("span", "quiet", "unknown");
+
 function state({ is_up: isUp, status, report }, view) {
+  if (view.is_stale) return unknown();
   if (!isUp && !status) return element("b", "bad", report ? `down, seen ${moment(report.time_ms, view.time_ms)}` : "down");
-  if (!isUp) return element("b", "bad", "cut off");
+  if (!isUp) return status.leader_id === null ? element("b", "bad", "cut off") : element("b", "warning", "behind");
   return status ? element("span", "good", `up ${duration(status.uptime_ms)}`) : element("b", "warning", "no answer");
 }
 
@@ -71,8 +79,8 @@ export function showMembers(view) {
     ["Frag. ratio", "figure", fragmentation],
     ["Disk free", "figure", ({ status, vitals }) => status && vitals && bytes(vitals.disk_free)],
     ["Version", "word", member => member.status?.version],
-    ["Redis address", "prose", member => member.resp || null],
-  ], view.members, "This node knows no members yet."));
+    ["Redis address", "prose address", member => member.resp || null],
+  ], view.members, member => [member.shard, member.id], "This node knows no members yet."));
 }
 
 // Reads "0-100,200" as parts of a bar.
@@ -105,7 +113,7 @@ export function showShards(map, view) {
   show("shards", progress(map), bar("slots", parts), table("wide", [
     ...shardColumn(view),
     ["Cluster", "prose", shard => element("span", "", link(shard.name, entrance(shard), view), remark(shard))],
-    ["State", "word", shard => element("b", LEVELS[shard.verdict], shard.verdict)],
+    ["State", "word", shard => view.is_stale ? unknown() : element("b", LEVELS[shard.verdict], shard.verdict)],
     ["Leader", "word", shard => shard.leader === null ? element("b", "bad", "none") : `Node ${shard.leader}`],
     ["Voters up", "figure", shard => `${shard.reachable_voters} of ${shard.voters}`],
     ["May fail", "figure", shard => shard.spare_voters],
@@ -113,7 +121,7 @@ export function showShards(map, view) {
     ["Memory", "figure", shard => shard.used_memory === null ? null : bytes(shard.used_memory) + limit(shard)],
     ["Slots", "figure", shard => number(shard.slot_count ?? 0)],
     ["Ranges", "prose", shard => shard.slots?.replaceAll(",", ", ") || null],
-  ], rows));
+  ], rows, shard => shard.id));
 }
 
 export function showLists(view) {
@@ -121,11 +129,11 @@ export function showLists(view) {
   const command = ["Command", "prose", row => row.command.toUpperCase().replace("|", " ")];
   const event = ["Event", "prose", row => element("span", row.is_warning ? "bad" : "", row.text)];
   const events = view.shards.flatMap(({ id, events }) => events.map(event => ({ shard: id, ...event }))).sort((a, b) => a.time_ms - b.time_ms);
-  show("events", table("", [time, ...shardColumn(view), event], events.slice(-EVENTS).reverse(), "No events."));
+  show("events", table("", [time, ...shardColumn(view), event], events.slice(-EVENTS).reverse(), row => [row.shard, row.time_ms, row.text], "No events."));
 
   const slow = view.members.flatMap(({ id, shard, report }) => (report?.slow ?? []).map(entry => ({ id, shard, ...entry })));
   const columns = [time, command, ...shardColumn(view), ["Node", "figure", row => row.id], ["Latency", "figure", row => latency(row.took_us)]];
-  show("slow", table("", columns, slow.sort((a, b) => b.time_ms - a.time_ms).slice(0, ROWS), "No command was slow."));
+  show("slow", table("", columns, slow.sort((a, b) => b.time_ms - a.time_ms).slice(0, ROWS), row => [row.shard, row.id, row.time_ms], "No command was slow."));
 
   const totals = new Map();
   const reports = view.members.filter(member => member.status && member.report).map(member => member.report);
@@ -138,5 +146,5 @@ export function showLists(view) {
     ["Requests", "figure", row => number(row.requests)],
     // The time of commands that a connection answers itself is not measured.
     ["Mean", "figure", row => row.timeUs > 0 ? latency(row.timeUs / row.requests) : null],
-  ], [...totals.values()].sort((a, b) => b.requests - a.requests).slice(0, ROWS), "No requests."));
+  ], [...totals.values()].sort((a, b) => b.requests - a.requests).slice(0, ROWS), row => row.command, "No requests."));
 }

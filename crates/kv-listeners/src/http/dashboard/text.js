@@ -7,13 +7,6 @@ export function element(name, className, ...children) {
   return made;
 }
 
-// Leaves equal content alone, so that a selection survives and a screen reader stays quiet.
-export function show(id, ...children) {
-  const parent = document.getElementById(id), shown = parent.children;
-  const isEqual = shown.length === children.length && children.every((child, place) => child.isEqualNode(shown[place]));
-  if (!isEqual) parent.replaceChildren(...children);
-}
-
 // Parts are [start, length, class], with shares from 0 to 1.
 export function bar(className, parts) {
   return element("div", `bar ${className}`, ...parts.map(([start, length, className]) => {
