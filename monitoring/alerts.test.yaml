@@ -486,3 +486,40 @@ tests:
           - {labels: '{alertname="KvDiskFull", severity="warning", instance="b"}', value: 1}
           - {labels: '{alertname="KvOutOfMemory", severity="critical", instance="a"}', value: 1}
           - {labels: '{alertname="KvShardBreach", severity="warning"}', value: 1}
+
+  # The leader a delays writes for node 2 in every other minute until minute 8, and for node 1 only once.
+  # The leader b delays them for its memory, and the follower c delays only its own apply.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_disk_throttling_member{job="kvserver", instance="a", member="1"}', values: "0 0 0 1 0x9"}
+      - {series: 'kv_disk_throttling_member{job="kvserver", instance="a", member="2"}', values: "1 0 1 0 1 0 1 0 1 0x4"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="b"}', values: "1x12"}
+      - {series: 'kv_memory_throttled_writes_total{job="kvserver", instance="b"}', values: "0+50x8 400x3"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="c"}', values: "0x12"}
+      - {series: 'kv_memory_throttled_writes_total{job="kvserver", instance="c"}', values: "0+50x12"}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: KvWritesDelayed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kvserver, instance: a, member: "2"}
+            exp_annotations:
+              summary: The leader a delays writes for the disk of node 2
+              description: The snapshots of that node are late, and its log would fill its disk. Give it a larger or faster disk.
+          - exp_labels: {severity: warning, job: kvserver, instance: b}
+            exp_annotations:
+              summary: The leader b delays writes, because its memory grows too fast or is full
+      - {eval_time: 12m, alertname: KvWritesDelayed}
+
+  # The writes of the leader a wait for its links. Each fsync of node c takes 80 ms.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_job_failing{job="kvserver", instance="a", job_name="links"}', values: "1x15"}
+      - {series: 'kv_wal_fsync_duration_seconds_bucket{job="kvserver", instance="c", le="0.064"}', values: "0x15"}
+      - {series: 'kv_wal_fsync_duration_seconds_bucket{job="kvserver", instance="c", le="0.09"}', values: "0+300x15"}
+      - {series: 'kv_wal_fsync_duration_seconds_bucket{job="kvserver", instance="c", le="+Inf"}', values: "0+300x15"}
+    promql_expr_test:
+      - eval_time: 15m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvJobFailing", severity="warning", instance="a"}', value: 1}
+          - {labels: '{alertname="KvFsyncSlow", severity="warning", instance="c"}', value: 1}

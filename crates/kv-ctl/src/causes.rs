@@ -74,6 +74,11 @@ pub(crate) fn of_node(message: &str) -> String {
     FailedCall::find(message).map_or_else(|| message.to_owned(), |call| call.explained())
 }
 
+/// Returns the cause alone, if the call has failed in the TLS handshake.
+pub(crate) fn of_handshake(message: &str) -> Option<String> {
+    Some(FailedCall::find(message)?.cause).filter(|cause| cause.starts_with("TLS")).map(str::to_owned)
+}
+
 impl FailedCall<'_> {
     fn find(message: &str) -> Option<FailedCall<'_>> {
         let (context, (address, reason)) = CALLS.iter().find_map(|(before, after)| {

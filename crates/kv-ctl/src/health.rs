@@ -11,7 +11,7 @@ use kv_transfer::say;
 
 use crate::output::Output;
 use crate::survey::{Look, Survey, Surveys};
-use crate::{FAILED, OK, Session};
+use crate::{FAILED, OK, Session, causes};
 
 /// Exit status: the store serves requests, and has a problem.
 const DEGRADED: u8 = 4;
@@ -89,6 +89,8 @@ fn shard_facts((listed, survey): (Option<&Listed>, &Survey)) -> ShardFacts {
         id: look.id.unwrap_or(index),
         status: look.status.clone().ok(),
         vitals: look.vitals.clone(),
+        // If no node answers, the cause may be in the options of `kvctl`, and `show` prints it.
+        refusal: look.id.and(look.status.as_ref().err()).and_then(|error| causes::of_handshake(error)),
     };
     let nodes = (0..).zip(survey.member_looks()).map(node).collect();
     ShardFacts {

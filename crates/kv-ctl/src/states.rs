@@ -140,7 +140,7 @@ impl Output {
                 node.snapshot_index.to_string(),
                 of_data_node(node, node.keys.to_string()),
                 of_data_node(node, node.state_hash.clone()),
-                survey.health.zones.get(&node.id).map_or("-", String::as_str).to_owned(),
+                survey.zone_of(node.id).unwrap_or("-").to_owned(),
                 round_trip.map_or("-".to_owned(), |it| format!("{:.1}ms", it as f64 / 1000.0)),
                 member.map_or("-".to_owned(), |member| member.lag.to_string()),
             ]);
@@ -235,7 +235,7 @@ fn nodes_json(survey: &Survey) -> Value {
         object["cluster_id"] = json!(look.cluster);
         object["up"] = look.status.as_ref().is_ok_and(|it| is_up(it, &survey.health)).into();
         let member = look.id.and_then(|id| survey.health.get(id));
-        object["zone"] = json!(look.id.and_then(|id| survey.health.zones.get(&id)));
+        object["zone"] = json!(look.id.and_then(|id| survey.zone_of(id)));
         // A leader knows nothing about the log of a member that was down at its election.
         let heard = member.filter(|member| look.status.is_ok() || member.match_index > 0);
         object["lag"] = json!(heard.map(|member| member.lag));

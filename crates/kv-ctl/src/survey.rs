@@ -54,15 +54,16 @@ impl Surveys {
         let report = answering.find_map(|look| Endpoint::new(look.address.clone()).shards(clerk).ok());
         let report = report.or_else(|| earlier.cloned()).filter(|report| report.enabled);
         let listed = report.as_ref().map_or(&[][..], |report| &report.shards);
+        let addresses = |shard: &Listed| [&shard.nodes[..], &shard.witnesses].concat();
         let is_given = |shard: &Listed| {
-            given.nodes.iter().any(|look| look.status.is_ok() && shard.nodes.contains(&look.address))
+            given.nodes.iter().any(|look| look.status.is_ok() && addresses(shard).contains(&look.address))
         };
         let is_one_shard = listed.iter().filter(|shard| is_given(shard)).count() == 1;
         let shards = at_once(listed, |shard: &Listed| {
             if is_one_shard && is_given(shard) {
                 return given.clone();
             }
-            Survey::take(clerk, &Endpoint::all(shard.nodes.clone()))
+            Survey::take(clerk, &Endpoint::all(addresses(shard)))
         });
         Surveys { given, report, shards }
     }
@@ -125,6 +126,12 @@ impl Survey {
             }
         }
         Survey { nodes, members: members.iter().map(|member| member.id).collect(), health }
+    }
+
+    /// The zone of a member, also without a leader.
+    pub(crate) fn zone_of(&self, id: u64) -> Option<&str> {
+        let reported = self.health.zones.get(&id).map(String::as_str);
+        reported.or_else(|| self.member_looks().iter().find_map(|look| look.vitals.as_ref()?.zone_of(id)))
     }
 
     /// The members. If no node names any: the given addresses.

@@ -71,7 +71,7 @@ jobs! {
     ShardRepair: "shard_repair", GRACE_PERIOD, "the shards cannot be repaired";
     StateCheck: "state_check", LONG_GRACE_PERIOD, "state hashes cannot be compared";
     Reload: "reload", AT_ONCE, "the last reload has failed";
-    Certificates: "certificates", GRACE_PERIOD, "the certificates cannot be reloaded";
+    Certificates: "certificates", AT_ONCE, "the certificates cannot be reloaded";
     Accept: "accept", GRACE_PERIOD, "connections cannot be accepted";
     Registration: "lease", GRACE_PERIOD, "the lease for waiting clients cannot be renewed";
     Relay: "relay", GRACE_PERIOD, "the messages of another shard do not arrive";

@@ -44,6 +44,11 @@ impl Journal {
         self.history.lock(|history| Some(history.reports.get(&node)?.vitals.clone()))
     }
 
+    /// Whether the last report of some member says that the store has shards.
+    pub(super) fn has_sharded_node(&self) -> bool {
+        self.history.lock(|history| history.reports.values().any(|report| report.vitals.is_sharded))
+    }
+
     pub(super) fn with_history<T>(&self, work: impl FnOnce(&mut History) -> T) -> T {
         self.history.lock(work)
     }

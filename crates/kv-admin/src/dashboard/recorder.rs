@@ -63,6 +63,7 @@ impl Dashboard {
             }
             if ended_ms != fetched_ms && now_ms >= ended_ms + SETTLED_MS && self.fetch_samples(ended_ms) {
                 fetched_ms = ended_ms;
+                self.surveyor.follow_map();
             }
         }
     }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fiber_rpc::Channel;
+use fiber_rpc::{CallError, Channel, Code, NotSent};
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::time;
 use kv_config::Config;
@@ -18,8 +18,9 @@ use kv_node::status::StatusReporter;
 use kv_node::topology::inquiries::Inquiries;
 use kv_node::verdict::{Facts, NodeFacts, ShardFacts, Verdict, Vitals, judge};
 use kv_process::runtime::at_once;
-use kv_protocol::command::{Health, Member};
-use kv_protocol::slots::{FIRST_SHARD, ReplicaSet, Shard, ShardId};
+use kv_process::sorting::SharedSort as _;
+use kv_protocol::command::Member;
+use kv_protocol::slots::{FIRST_SHARD, ReplicaSet, Routes, Shard, ShardId};
 use kv_protocol::wire::ask_health;
 use kv_protocol::wire::proto::{KvClient, StatusRequest};
 use raft_core::core::NodeId;
@@ -52,7 +53,7 @@ impl Survey {
 }
 
 /// The JSON of `Kv.Status`.
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 struct Answer {
     #[serde(flatten)]
     status: FullStatus,
@@ -100,9 +101,27 @@ impl Surveyor {
         Arc::clone(last.get_or_insert_with(|| Arc::new(self.survey())))
     }
 
+    /// As a witness of a shard, keeps its copy of the slot map current. When the data nodes are
+    /// down, nobody else can report the other shards to it.
+    pub(super) fn follow_map(&self) {
+        if self.group.config.is_witness && self.journal.has_sharded_node() {
+            self.inquiries.ask_for_routes();
+        }
+    }
+
     fn survey(&self) -> Survey {
-        let mut facts = Facts::default();
-        let routes = self.group.store.routes();
+        let survey = self.survey_by(self.inquiries.known_routes());
+        if self.group.config.is_witness && !survey.facts.is_sharded && survey.facts.has_sharded_node() {
+            self.inquiries.ask_for_routes();
+            return self.survey_by(self.inquiries.known_routes());
+        }
+        survey
+    }
+
+    fn survey_by(&self, routes: Option<Arc<Routes>>) -> Survey {
+        let own = self.group.id().0;
+        let outsider = self.members.outside().map(|text| (own, text));
+        let mut facts = Facts { outsider, ..Facts::default() };
         let own_shard = routes.as_ref().map_or(FIRST_SHARD, |routes| routes.own.shard);
         let shards = match &routes {
             None => vec![self.own_shard(FIRST_SHARD)],
@@ -119,71 +138,108 @@ impl Surveyor {
         let members;
         (facts.shards, members) = shards.into_iter().unzip();
         if self.group.replica.get().is_none() || (routes.is_none() && facts.has_sharded_node()) {
-            facts.starting_node = Some(self.group.id().0);
+            facts.starting_node = Some(own);
         }
         Survey { verdict: judge(&facts), facts, own_shard, members, ended: time::now() }
     }
 
+    /// This node may be behind, so the node with the newest knowledge names the members.
     fn own_shard(&self, id: ShardId) -> (ShardFacts, Vec<Member>) {
-        let members = self.members.all_members_now();
-        let channel = |id: u64| Some(self.peers.channel_to(&self.members.target(NodeId(id))?));
-        let nodes = at_once(&members, |&Member { id, .. }| {
-            let answer = if id == self.group.id().0 {
-                Some(Answer { status: self.reporter.full_status(), vitals: self.reporter.vitals_now() })
-            } else {
-                channel(id).and_then(|channel| self.ask(&channel))
-            };
-            let mut node = node_facts(id, answer);
-            node.vitals = node.vitals.or_else(|| self.journal.last_vitals(id));
+        let channel = |member: &Member| match self.members.target(NodeId(member.id)) {
+            Some(target) => Some(self.peers.channel_to(&target)),
+            None => self.peers.pooled_channel(&member.rpc),
+        };
+        let ask = |member: &Member| {
+            if member.id == self.group.id().0 {
+                let status = Some(self.reporter.full_status());
+                let vitals = Some(self.reporter.vitals_now());
+                return NodeFacts { id: member.id, status, vitals, refusal: None };
+            }
+            let mut node = as_member(member.id, &self.ask(channel(member)));
+            node.vitals = node.vitals.or_else(|| self.journal.last_vitals(member.id));
             node
+        };
+        let known = self.members.all_members_now();
+        let asked = at_once(&known, ask);
+        let members = newest_members(&asked).unwrap_or(known);
+        let nodes = at_once(&members, |member| {
+            asked.iter().find(|node| node.id == member.id).map_or_else(|| ask(member), NodeFacts::clone)
         });
-        let mut shard =
-            ShardFacts { id, name: self.config.settings.cluster.clone(), nodes, health: Health::default() };
-        shard.health = self.health(&shard, channel);
-        (shard, members)
+        let shard =
+            ShardFacts { id, name: self.config.settings.cluster.clone(), nodes, ..Default::default() };
+        (self.with_health(shard, &members, channel), members)
     }
 
     /// The map is only the way in: the node with the newest knowledge names the members.
     fn other_shard(&self, id: ShardId, listed: &Shard) -> (ShardFacts, Vec<Member>) {
-        let ask = |address: &str| self.ask(&self.peers.pooled_channel(address)?);
-        let answers = at_once(&listed.nodes, |address| ask(address));
-        let statuses = answers.iter().flatten().map(|answer| &answer.status);
-        let members = match statuses.max_by_key(|status| ShardFacts::recency(status)) {
-            Some(newest) => newest.all_members(),
-            None if listed.replica_set.members.is_empty() => ReplicaSet::of_peer_ports(&listed.nodes).members,
-            None => listed.replica_set.members.clone(),
-        };
-        let nodes = at_once(&members, |member| {
-            let known = answers.iter().flatten().find(|answer| answer.status.id == member.id).cloned();
-            let is_new = !listed.nodes.contains(&member.rpc);
-            node_facts(member.id, known.or_else(|| is_new.then(|| ask(&member.rpc))?))
+        let ReplicaSet { members: data_nodes, witnesses, .. } = &listed.replica_set;
+        let addresses = Vec::from_iter(listed.nodes.iter().chain(witnesses.iter().map(|it| &it.rpc)));
+        let ask = |address: &str| self.ask(self.peers.pooled_channel(address));
+        let asked = at_once(&addresses, |address| ask(address));
+        let members = newest_members(&asked).unwrap_or_else(|| {
+            let guessed = ReplicaSet::of_peer_ports(&listed.nodes).members;
+            let mut all = [if data_nodes.is_empty() { &guessed[..] } else { data_nodes }, witnesses].concat();
+            all.shared_sort_by_key(|member| member.id);
+            all
         });
-        let mut shard = ShardFacts { id, name: listed.name.clone(), nodes, health: Health::default() };
-        let channel = |id| self.peers.pooled_channel(&members.iter().find(|member| member.id == id)?.rpc);
-        shard.health = self.health(&shard, channel);
-        (shard, members)
+        let nodes = at_once(&members, |member| {
+            let answer = asked.iter().find(|node| node.status.is_some() && node.id == member.id);
+            let at_address = addresses.iter().position(|it| **it == member.rpc).map(|index| &asked[index]);
+            as_member(member.id, &answer.or(at_address).map_or_else(|| ask(&member.rpc), NodeFacts::clone))
+        });
+        let mut shard = ShardFacts { id, name: listed.name.clone(), nodes, ..Default::default() };
+        shard.health.witnesses = witnesses.iter().map(|member| member.id).collect();
+        (self.with_health(shard, &members, |member| self.peers.pooled_channel(&member.rpc)), members)
     }
 
-    fn ask(&self, channel: &Channel) -> Option<Answer> {
-        let deadline = self.group.call_deadline(TIMEOUT);
+    /// Returns the facts of whichever node answers. Without an answer, their ID means nothing.
+    fn ask(&self, channel: Option<Channel>) -> NodeFacts {
+        let Some(channel) = channel else { return NodeFacts::default() };
         let client = KvClient::new(self.peers.counted(channel.clone()));
-        serde_json::from_str(&client.status(&StatusRequest {}, deadline).ok()?.json).ok()
+        match client.status(&StatusRequest {}, self.group.call_deadline(TIMEOUT)) {
+            Ok(response) => match serde_json::from_str(&response.json) {
+                Ok(Answer { status, vitals }) => {
+                    NodeFacts { id: status.id, status: Some(status), vitals: Some(vitals), refusal: None }
+                }
+                Err(_) => NodeFacts::default(),
+            },
+            Err(CallError::NotSent { reason: NotSent::Disconnected { cause }, .. })
+                if channel.refusal() == Some(Code::InvalidArgument) =>
+            {
+                NodeFacts { refusal: Some(cause.to_string()), ..NodeFacts::default() }
+            }
+            Err(_) => NodeFacts::default(),
+        }
     }
 
-    /// Asks the leader, or else a follower for its copy.
-    fn health(&self, shard: &ShardFacts, channel: impl Fn(u64) -> Option<Channel>) -> Health {
-        let channel = shard.leader().and(shard.newest()).and_then(|node| channel(node.id));
+    /// Asks the leader for the health of the members, or else a follower for its copy.
+    fn with_health(
+        &self,
+        mut shard: ShardFacts,
+        members: &[Member],
+        channel: impl Fn(&Member) -> Option<Channel>,
+    ) -> ShardFacts {
+        let newest = shard.leader().and(shard.newest());
+        let channel = newest.and_then(|node| channel(members.iter().find(|member| member.id == node.id)?));
         let ask = |channel| ask_health(self.peers.counted(channel), self.group.call_deadline(TIMEOUT)).ok();
-        let mut health = channel.and_then(ask).unwrap_or_default();
-        health.witnesses = shard.witnesses();
-        health
+        let witnesses = shard.witnesses();
+        shard.health = channel.and_then(ask).unwrap_or_default();
+        shard.health.witnesses = witnesses;
+        shard
     }
 }
 
+/// The members, as the answering node with the newest knowledge lists them.
+fn newest_members(asked: &[NodeFacts]) -> Option<Vec<Member>> {
+    let statuses = asked.iter().filter_map(|node| node.status.as_ref());
+    statuses.max_by_key(|status| ShardFacts::recency(status)).map(FullStatus::all_members)
+}
+
 /// Another node at the address of a member does not count as that member.
-fn node_facts(id: u64, answer: Option<Answer>) -> NodeFacts {
-    match answer.filter(|answer| answer.status.id == id) {
-        Some(Answer { status, vitals }) => NodeFacts { id, status: Some(status), vitals: Some(vitals) },
-        None => NodeFacts { id, status: None, vitals: None },
+fn as_member(id: u64, asked: &NodeFacts) -> NodeFacts {
+    if asked.status.is_some() && asked.id != id {
+        NodeFacts { id, ..NodeFacts::default() }
+    } else {
+        NodeFacts { id, ..asked.clone() }
     }
 }

@@ -90,6 +90,11 @@ impl Resharder {
             id: *id,
             cluster: shard.name.clone(),
             nodes: answer(*id).map_or_else(|| shard.nodes.clone(), Description::addresses),
+            witnesses: answer(*id)
+                .map_or(&shard.replica_set.witnesses, |it| &it.witnesses)
+                .iter()
+                .map(|member| member.rpc.clone())
+                .collect(),
             leader: answer(*id).and_then(Description::leader_address).map(str::to_owned),
             slots: shard.slots.clone(),
             slot_count: shard.slots.len(),

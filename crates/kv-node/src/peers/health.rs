@@ -46,6 +46,8 @@ struct Observed {
     own_lag: Lag,
     /// On the leader: those of the other voters.
     lags: BTreeMap<u64, Lag>,
+    /// See [`FailureDetector::misses_leader`].
+    misses_leader: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +68,7 @@ impl Observed {
             hindered_leader: None,
             own_lag: Lag::new(now),
             lags: BTreeMap::new(),
+            misses_leader: false,
         }
     }
 
@@ -140,6 +143,19 @@ impl FailureDetector {
         self.observed.lock(|observed| observed.hindered_leader).filter(|id| Some(*id) == leader)
     }
 
+    /// Whether the leader has left the last question unanswered, and has sent no Raft message
+    /// meanwhile. That shows a dead leader long before the election timeout does.
+    pub(crate) fn misses_leader(&self) -> bool {
+        self.observed.lock(|observed| observed.misses_leader)
+    }
+
+    /// The zones of the members that have one, as the log of this node records them.
+    pub(crate) fn zones(&self) -> Vec<(u64, String)> {
+        let listed = self.group.replica.get().map(Replica::members).unwrap_or_default();
+        let with_zone = listed.members().iter().filter(|member| !member.zone.is_empty());
+        with_zone.map(|member| (member.id.0, member.zone.clone())).collect()
+    }
+
     /// Compares the logs with that of the leader. `report` is its answer to a question at `asked`.
     fn measure_lags(&self, report: Option<&[MemberHealth]>, asked: Instant) {
         let Some(raft) = self.group.replica.get().map(Replica::status) else { return };
@@ -204,12 +220,10 @@ impl FailureDetector {
             members = self.config.nodes.keys().copied().map(MemberHealth::down).collect();
         }
         let listed = self.group.replica.get().map(Replica::members).unwrap_or_default();
-        let zones =
-            listed.members().iter().filter(|it| !it.zone.is_empty()).map(|it| (it.id.0, it.zone.clone()));
         let mut health = Health::default();
         health.is_cut_off = is_cut_off;
         health.members = members;
-        health.zones = zones.collect();
+        health.zones = self.zones().into_iter().collect();
         health.witnesses = listed.members().iter().filter(|it| it.witness).map(|it| it.id.0).collect();
         health
     }
@@ -312,6 +326,7 @@ impl FailureDetector {
             );
             let raft = self.group.replica.get().map(Replica::status);
             let leader = raft.as_ref().and_then(|raft| raft.leader);
+            let received = raft.as_ref().map(|raft| raft.counters.received);
             let asked = time::now();
             let (pause, report) = match raft.filter(|raft| raft.role == Role::Leader) {
                 Some(raft) => (self.observe_peers(&raft.peers, &mut gone), None),
@@ -322,7 +337,11 @@ impl FailureDetector {
                     (PERIOD, self.ask_for_health(leader))
                 }
             };
+            let misses_leader = report.is_none()
+                && leader.is_some_and(|leader| leader != self.group.id())
+                && self.group.replica.get().map(|replica| replica.status().counters.received) == received;
             self.observed.lock(|observed| {
+                observed.misses_leader = misses_leader;
                 let is_down = |id: &NodeId| report.iter().flatten().any(|it| it.id == id.0 && !it.is_up);
                 observed.hindered_leader = leader.filter(is_down);
                 if let Some(members) = &report {

@@ -21,6 +21,7 @@ use crate::auth::certificates::Certificates;
 use crate::auth::users::Auth;
 use crate::drift::DriftCheck;
 use crate::group::Group;
+use crate::group::memory_throttle::Throttled;
 use crate::members::Shortage;
 use crate::peers::connections::Peers;
 use crate::peers::full_status::{ArchiveStatus, FullStatus};
@@ -62,6 +63,8 @@ pub struct Reported {
     /// The requests in the last sample of the dashboard, and those of them that have failed.
     requests: Spin<(u64, u64)>,
     flushes: Spin<Flushes>,
+    /// The waits for memory up to the last sample, and whether that sample had some.
+    memory_waits: Spin<(u64, bool)>,
     pub redis_replicas: RedisReplicas,
 }
 
@@ -158,12 +161,19 @@ impl StatusReporter {
             way_back: self.way_back(),
             state_note: self.check_result.note(),
             drift: self.drift.drift(),
+            zones: self.detector.zones(),
+            misses_leader: self.detector.misses_leader(),
+            slow_links: Vec::new(),
+            delays_writes_for_memory: self.group.memory.throttle.holds(Throttled::Clients)
+                && self.reported.memory_waits.lock(|(_, has_waited)| *has_waited),
         }
     }
 
     /// Ends a period of the dashboard, which had these requests.
     pub fn end_period(&self, requests: u64, failed: u64) {
         self.reported.requests.lock(|counts| *counts = (requests, failed));
+        let waits = self.group.memory.throttle.waits();
+        self.reported.memory_waits.lock(|known| *known = (waits, waits > known.0));
         let fsyncs = self.metrics.distribution(&["kv_wal_fsync_duration_seconds"]);
         let now = time::now();
         self.reported.flushes.lock(|flushes| flushes.note(fsyncs, now));

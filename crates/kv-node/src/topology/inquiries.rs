@@ -52,6 +52,8 @@ pub struct Inquiries {
     visitors: Spin<BTreeMap<Visitor, Instant>>,
     /// What the last audit has found.
     breaches: Spin<Vec<Breach>>,
+    /// On a witness: the routes that a data node of its shard has last reported.
+    reported_routes: Spin<Option<Arc<Routes>>>,
 }
 
 impl Inquiries {
@@ -70,6 +72,7 @@ impl Inquiries {
             corrector: Arc::clone(corrector),
             visitors: Spin::default(),
             breaches: Spin::default(),
+            reported_routes: Spin::default(),
         })
     }
 
@@ -79,6 +82,30 @@ impl Inquiries {
 
     pub fn set_breaches(&self, breaches: Vec<Breach>) {
         drop(self.breaches.lock(|own| std::mem::replace(own, breaches)));
+    }
+
+    /// The routes for reports. A witness has them from [`Self::ask_for_routes`].
+    pub fn known_routes(&self) -> Option<Arc<Routes>> {
+        self.group.store.routes().or_else(|| self.reported_routes.lock(|routes| routes.clone()))
+    }
+
+    /// As a witness, asks the data nodes for the routes and the breaches. If none answers, the last
+    /// routes stay.
+    pub fn ask_for_routes(&self) {
+        let known = self.known_routes().map(|routes| Arc::clone(&routes.map));
+        let map_after = Some(known.as_ref().map(|map| map.rank()).unwrap_or_default());
+        let inquiry = Inquiry { map_after, ..Inquiry::default() };
+        let deadline = self.group.call_deadline(ANSWER_TIME);
+        let answers = at_once(self.members.members_now(), |member| {
+            inquire(self.peers.pooled_channel(&member.rpc)?, &inquiry, deadline).ok()
+        });
+        let newest = answers.into_iter().flatten().max_by_key(|it| (it.leader.is_some(), it.rank));
+        let Testimony { own, map, breaches, .. } = newest.unwrap_or_default();
+        self.set_breaches(breaches);
+        if let Some((own, map)) = own.zip(map.map(Arc::new).or(known)) {
+            let routes = Arc::new(Routes { own: Arc::new(own), map });
+            drop(self.reported_routes.lock(|known| known.replace(routes)));
+        }
     }
 
     pub fn note_visit(&self, visitor: Visitor) {
@@ -239,7 +266,7 @@ impl Inquiries {
     pub fn breaches(&self, map: &Map) -> Vec<Breach> {
         let mut all = self.breaches.lock(|all| all.clone());
         all.extend(map.breaches());
-        if let Some(routes) = self.group.store.routes().filter(|it| !it.own.is_active()) {
+        if let Some(routes) = self.known_routes().filter(|it| !it.own.is_active()) {
             let kind = if routes.own.is_suspended() { BreachKind::Recovered } else { BreachKind::Fenced };
             all.push(Breach::new(kind, routes.own.shard, Slots::default()));
         }

@@ -82,6 +82,7 @@ impl Topology {
         };
         Description {
             name: self.config.settings.cluster.clone(),
+            witnesses: self.members.witnesses_now(),
             port_offset: self.config.settings.cluster_port_offset,
             cross_slot: self.group.store.routes().is_none().then(|| self.cross_slot.summary()),
             has_password: self.auth.has_conf_password(),

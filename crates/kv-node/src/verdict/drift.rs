@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Drift, Examination, Facts, Kind, NodeFacts, ShardFacts};
+use super::{Drift, Examination, Facts, Kind, NodeFacts, ShardFacts, named};
 
 /// A rolling change is in progress until no difference has changed for this long.
 const ROLLING_MS: u64 = 60_000;
@@ -61,11 +61,6 @@ fn differences(shard: &ShardFacts) -> Vec<(Option<u64>, String)> {
     let of_shard = of_shard.into_iter().filter(|key| !graph.contains_key(key.as_str()));
     found.extend(of_shard.map(|key| (None, format!("the setting `{key}` differs from that of shard 0"))));
     found
-}
-
-fn named<'a>(ids: impl IntoIterator<Item = &'a u64>) -> String {
-    let ids = Vec::from_iter(ids.into_iter().map(u64::to_string));
-    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
 }
 
 /// A proxy may bring the peers to such a port, so it is a problem only while they do not arrive.

@@ -19,6 +19,8 @@ pub struct Facts {
     pub move_problem: String,
     /// The node that has asked, if it has not applied enough of its log to know the shards.
     pub starting_node: Option<u64>,
+    /// The node that has asked, if it is no member, and its words about that.
+    pub outsider: Option<(u64, String)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -39,6 +41,8 @@ pub struct NodeFacts {
     pub status: Option<FullStatus>,
     /// If the node does not answer, these are the last vitals that are known.
     pub vitals: Option<Vitals>,
+    /// Why no connection can be made, if the node runs and the handshake fails.
+    pub refusal: Option<String>,
 }
 
 /// What a node says about itself beside its status.
@@ -81,6 +85,14 @@ pub struct Vitals {
     pub(crate) state_note: Option<String>,
     pub(crate) flushes: FlushTimes,
     pub(crate) drift: Drift,
+    /// The members that have a zone. Without a leader, only these say which.
+    pub(crate) zones: Vec<(u64, String)>,
+    /// Whether it hears nothing from the leader that it still names.
+    pub(crate) misses_leader: bool,
+    /// On a leader: the voters for whose links its writes wait. No disk counts in that measure.
+    pub(crate) slow_links: Vec<u64>,
+    /// On a leader: whether writes wait because its memory grows too fast.
+    pub(crate) delays_writes_for_memory: bool,
 }
 
 /// The certificates that a node uses.
@@ -128,6 +140,11 @@ impl Drift {
 }
 
 impl Vitals {
+    /// The zone of a member of the node's shard.
+    pub fn zone_of(&self, id: u64) -> Option<&str> {
+        self.zones.iter().find(|(other, _)| *other == id).map(|(_, zone)| &**zone)
+    }
+
     /// Whether the node loads or is stalled.
     pub fn is_hindered(&self) -> bool {
         self.is_loading || Job::STAGES.iter().any(|job| self.failing_jobs.contains_key(job.name()))
@@ -161,10 +178,23 @@ impl ShardFacts {
         data_nodes.max_by_key(|(_, status)| ShardFacts::recency(status)).map(|(node, _)| node)
     }
 
-    /// The witnesses, as the node that knows the shard best lists them.
+    /// The witnesses, as the node that knows the shard best lists them. If no node answers, they
+    /// are those of `health`.
     pub fn witnesses(&self) -> BTreeSet<u64> {
-        let newest = self.newest().and_then(|node| node.status.as_ref());
-        newest.iter().flat_map(|status| &status.witnesses).map(|member| member.id).collect()
+        match self.newest().and_then(|node| node.status.as_ref()) {
+            Some(newest) => newest.witnesses.iter().map(|member| member.id).collect(),
+            None => self.health.witnesses.clone(),
+        }
+    }
+
+    pub(super) fn node(&self, id: u64) -> Option<&NodeFacts> {
+        self.nodes.iter().find(|node| node.id == id)
+    }
+
+    /// The zone of a member, also without a leader.
+    pub fn zone_of(&self, id: u64) -> Option<&str> {
+        let reported = self.health.zones.get(&id).map(String::as_str);
+        reported.or_else(|| self.newest()?.vitals.as_ref()?.zone_of(id))
     }
 
     /// Orders the answers of the members of a shard by how much they know.
@@ -172,13 +202,36 @@ impl ShardFacts {
         (status.leader_id.is_some(), status.term, status.role == Role::Leader, status.commit_index)
     }
 
-    /// The leader, unless it reports that no majority answers it.
+    /// The node that the members name as their leader, whether or not it can lead.
+    pub(super) fn named_leader(&self) -> Option<u64> {
+        self.newest()?.status.as_ref()?.leader_id
+    }
+
+    /// Whether neither the asker nor any follower hears `leader`.
+    pub(super) fn is_gone(&self, leader: u64) -> bool {
+        let misses = |node: &NodeFacts| node.vitals.as_ref().is_some_and(|vitals| vitals.misses_leader);
+        self.answering().all(|(node, it)| node.id != leader && (it.leader_id != Some(leader) || misses(node)))
+    }
+
+    /// Whether the shard has a leader that executes requests. A full disk holds the stages up to
+    /// the commit, but reads go on.
+    pub(super) fn serves(&self) -> bool {
+        let serves_nothing = |node: &NodeFacts| {
+            let Some((status, vitals)) = node.status.as_ref().zip(node.vitals.as_ref()) else { return false };
+            let is_stalled = |job: &Job| vitals.failing_jobs.contains_key(job.name());
+            let is_excused = |job: &Job| status.disk_full && !matches!(job, Job::Apply | Job::Replies);
+            vitals.is_loading || Job::STAGES.iter().any(|job| is_stalled(job) && !is_excused(job))
+        };
+        self.leader().is_some_and(|leader| !self.node(leader).is_some_and(serves_nothing))
+    }
+
+    /// The leader, unless it is gone, or reports that no majority answers it.
     pub fn leader(&self) -> Option<u64> {
         let newest = self.newest()?;
         // A leader that cannot serve reports itself as down.
         let has_majority =
             self.health.members.is_empty() || self.health.spare_voters().is_some() || newest.is_hindered();
-        newest.status.as_ref()?.leader_id.filter(|_| has_majority)
+        self.named_leader().filter(|leader| has_majority && !self.is_gone(*leader))
     }
 
     pub fn votes(&self, id: u64) -> bool {
@@ -205,8 +258,13 @@ impl ShardFacts {
 }
 
 impl NodeFacts {
+    /// A witness that leads reports that as loading, but it leads only after a failure.
     pub(crate) fn is_starting(&self) -> bool {
-        self.status.as_ref().is_some_and(|status| status.role == Role::Starting) || self.is_loading()
+        self.status.as_ref().is_some_and(|status| match status.role {
+            Role::Starting => true,
+            Role::Leader if status.is_witness => false,
+            _ => self.is_loading(),
+        })
     }
 
     pub(super) fn is_loading(&self) -> bool {

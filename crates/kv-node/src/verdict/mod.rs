@@ -7,17 +7,21 @@
 //! ```
 //!
 //! [`judge`] does no I/O and reads no clock. It has the rules on leaders and majorities,
-//! `nodes` has those on the members and their resources, and `drift` those on their configuration.
+//! `nodes` has those on the members and their resources, `delays` those on slow writes, and `drift`
+//! those on the configuration.
 //!
 //! A problem is critical if requests fail or data is at risk. `monitoring/alerts.yaml` follows the
 //! same rule, and `docs/reference/health.md` has the alert for each kind of problem.
 //!
 //! `kvctl` collects the answers itself, so that its verdict depends on no single node.
 
+mod delays;
 mod drift;
 mod facts;
 mod nodes;
 
+#[cfg(test)]
+mod property_tests;
 #[cfg(test)]
 mod tests;
 
@@ -26,8 +30,7 @@ use kv_protocol::command::health::spare_voters;
 use kv_protocol::slots::{Breach, BreachKind, ShardId};
 use serde::Serialize;
 
-use crate::peers::full_status::FullStatus;
-
+use delays::SlowLinks;
 pub(crate) use facts::{CertificateFacts, Drift, FlushTimes};
 pub use facts::{Facts, NodeFacts, ShardFacts, Vitals};
 
@@ -112,6 +115,8 @@ pub(crate) enum Kind {
     DiskFull,
     Disk,
     SlowDisk,
+    SlowLink,
+    Delay,
     State,
     Settings,
     Loopback,
@@ -221,6 +226,7 @@ fn judge_shard(examination: &mut Examination<'_>, breaches: &[Breach]) -> ShardV
     let lacks_voters = leader.is_none() && reachable < majority;
     if shard.answering().count() == 0 {
         examination.add(Kind::Unreachable, true, None, "no node answers");
+        shard.nodes.iter().for_each(|node| nodes::refusal(examination, node));
     } else {
         if lacks_voters && !is_starting {
             let verb = if reachable == 1 { "is" } else { "are" };
@@ -229,21 +235,22 @@ fn judge_shard(examination: &mut Examination<'_>, breaches: &[Breach]) -> ShardV
         } else if leader.is_none() && shard.answering().any(|(node, _)| node.lacks_majority()) {
             examination.add(Kind::NoQuorum, true, None, "no quorum: too few voters have their data");
         } else if leader.is_none() {
-            examination.add(Kind::NoLeader, true, None, "no leader is elected");
+            let text = match shard.named_leader() {
+                Some(id) if shard.is_gone(id) => format!("the leader, node {id}, does not answer"),
+                Some(id) => format!("no majority keeps up with the leader, node {id}"),
+                None => "no leader is elected".to_owned(),
+            };
+            examination.add(Kind::NoLeader, true, None, &text);
         }
+        delays::examine(examination);
         nodes::examine(examination, lacks_voters);
         drift::examine(examination);
     }
 
     let mut breaches = breaches.iter().filter(|it| it.shard == shard.id && it.kind != BreachKind::Fenced);
-    // A full disk holds the log, but reads go on.
-    let serves_nothing = |(node, status): (&NodeFacts, &FullStatus)| {
-        Some(node.id) == leader && (node.is_loading() || node.is_hindered() && !status.disk_full)
-    };
     let verdict = if is_starting {
         State::Starting
-    } else if leader.is_none() || shard.answering().any(serves_nothing) || breaches.clone().any(closes_slots)
-    {
+    } else if !shard.serves() || breaches.clone().any(closes_slots) {
         State::Unavailable
     } else if examination.problems.is_empty() && breaches.next().is_none() {
         State::Healthy
@@ -280,7 +287,11 @@ fn summary(facts: &Facts, verdict: State, shards: &[ShardVerdict], problems: &[P
         return format!("Node {node} serves no requests yet.");
     }
     let all = facts.nodes().count();
-    let up_in = |shard: &ShardFacts| shard.answering().filter(|(node, _)| shard.is_up(node)).count();
+    let up_in = |shard: &ShardFacts| {
+        let link = SlowLinks::find(shard);
+        let is_excused = |id| link.as_ref().is_some_and(|link| link.excuses(id));
+        shard.answering().filter(|(node, _)| shard.is_up(node) || is_excused(node.id)).count()
+    };
     let up: usize = facts.shards.iter().map(up_in).sum();
     let nodes = if all == 1 { "node" } else { "nodes" };
     let verb = if up == 1 || all == 1 { "is" } else { "are" };
@@ -288,6 +299,8 @@ fn summary(facts: &Facts, verdict: State, shards: &[ShardVerdict], problems: &[P
     let failing: Vec<String> = failing.map(|shard| shard.id.to_string()).collect();
     // The other voters may have just stopped, or only the asker may be cut off from them.
     let lacks_majority = shards.iter().any(|shard| shard.reachable_voters <= shard.voters / 2);
+    let lacks_leader =
+        |shard: &ShardFacts| shard.answering().all(|(node, _)| Some(node.id) != shard.leader());
     let is_critical = |kinds: &[Kind]| problems.iter().any(|it| it.is_critical && kinds.contains(&it.kind));
     let service = match (verdict, &failing[..]) {
         (State::Starting, _) if !facts.is_sharded => "but the cluster serves no requests yet".to_owned(),
@@ -298,9 +311,15 @@ fn summary(facts: &Facts, verdict: State, shards: &[ShardVerdict], problems: &[P
             "but writes are refused".to_owned()
         }
         _ if lacks_majority => "and requests may fail: no majority of the voters answers".to_owned(),
+        _ if facts.shards.iter().any(lacks_leader) => {
+            "and requests may fail: a leader does not answer".to_owned()
+        }
         _ if is_critical(&[Kind::Certificate]) => "but a certificate has expired".to_owned(),
         _ if is_critical(&[Kind::Requests]) => "but some requests fail".to_owned(),
         _ if problems.iter().any(|problem| problem.is_critical) => "but data is at risk".to_owned(),
+        _ if problems.iter().any(|it| matches!(it.kind, Kind::Delay | Kind::SlowLink)) => {
+            "but writes are slow".to_owned()
+        }
         _ if shards.len() > 1 => "and all shards serve requests".to_owned(),
         _ => "and the cluster serves requests".to_owned(),
     };
@@ -309,7 +328,8 @@ fn summary(facts: &Facts, verdict: State, shards: &[ShardVerdict], problems: &[P
 
 fn remarks(facts: &Facts) -> Vec<String> {
     let statuses = || facts.nodes().filter_map(|node| node.status.as_ref());
-    let mut remarks = Vec::new();
+    let mut remarks =
+        Vec::from_iter(facts.outsider.iter().map(|(id, text)| sentence(&format!("node {id}: {text}"))));
     let open: Vec<&str> = statuses().flat_map(|status| &status.open_listeners).map(String::as_str).collect();
     if !open.is_empty() {
         remarks.push(format!(
@@ -324,6 +344,11 @@ fn remarks(facts: &Facts) -> Vec<String> {
         remarks.push(format!("The nodes run different versions: {}.", versions.join(", ")));
     }
     remarks
+}
+
+fn named<'a>(ids: impl IntoIterator<Item = &'a u64>) -> String {
+    let ids = Vec::from_iter(ids.into_iter().map(u64::to_string));
+    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
 }
 
 /// Adds a capital letter and a full stop.

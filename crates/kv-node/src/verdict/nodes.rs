@@ -4,6 +4,7 @@
 use kv_process::background::Job;
 use kv_protocol::command::NodeStatus;
 
+use super::delays::SlowLinks;
 use super::{CertificateFacts, Examination, Facts, Kind, NodeFacts, Problem, Vitals};
 use crate::peers::full_status::FullStatus;
 
@@ -16,10 +17,8 @@ const FULL: u64 = 99;
 /// Beyond this percentage, failing requests are a problem.
 const FAILING: u64 = 1;
 
-/// A disk is slow if its fsyncs take this many times as long as those of a majority, and at least
-/// [`SLOW_FLUSH_US`] longer.
-const SLOW_FLUSH_FACTOR: u64 = 4;
-const SLOW_FLUSH_US: u64 = 20_000;
+/// The jobs without which a node that lacks data does not get it.
+const SNAPSHOT_TRANSFER: [Job; 3] = [Job::SnapshotFile, Job::SnapshotSend, Job::SnapshotReceive];
 
 const ARCHIVE_LATE_MS: u64 = 60_000;
 const CERTIFICATE_WARNING_MS: u64 = 14 * 86_400_000;
@@ -38,7 +37,6 @@ pub(super) fn examine(examination: &mut Examination<'_>, lacks_voters: bool) {
         disk(examination, status, node.vitals.as_ref());
         if let Some(vitals) = &node.vitals {
             process(examination, status, vitals);
-            slow_disk(examination, status.id, vitals);
         }
     }
     memory(examination);
@@ -48,14 +46,28 @@ pub(super) fn examine(examination: &mut Examination<'_>, lacks_voters: bool) {
 }
 
 fn presence(examination: &mut Examination<'_>, node: &NodeFacts) {
-    let state = match (examination.shard.is_up(node), node.status.is_some()) {
+    let shard = examination.shard;
+    let state = match (shard.is_up(node), node.status.is_some()) {
         (true, true) => return,
-        (true, false) => "does not answer, though the leader counts it as up",
+        (false, true) if SlowLinks::find(shard).is_some_and(|link| link.excuses(node.id)) => return,
         (false, true) => "runs, but does not keep up with the leader",
+        (_, false) if node.refusal.is_some() => return refusal(examination, node),
+        (true, false) if shard.leader() == Some(node.id) => "leads, but does not answer",
+        (true, false) => "does not answer, though the leader counts it as up",
         (false, false) => "is down",
     };
-    let kind = if examination.shard.witnesses().contains(&node.id) { ", a witness," } else { "" };
+    let kind = if shard.witnesses().contains(&node.id) { ", a witness," } else { "" };
     examination.warn(Kind::NodeDown, Some(node.id), &format!("node {}{kind} {state}", node.id));
+}
+
+/// Reports a node that runs, and with which the TLS handshake fails.
+pub(super) fn refusal(examination: &mut Examination<'_>, node: &NodeFacts) {
+    let Some(cause) = &node.refusal else { return };
+    let text = format!("node {} runs, but new connections to it fail: {cause}", node.id);
+    let clocks = examination.shard.nodes.iter().filter_map(|node| Some(node.vitals.as_ref()?.time_ms));
+    let expiry_ms = node.vitals.as_ref().and_then(|last| last.certificate.expiry_ms);
+    let has_expired = expiry_ms.is_some() && expiry_ms <= clocks.max();
+    examination.add(Kind::Certificate, has_expired, Some(node.id), &text);
 }
 
 /// Splits the note of a node into its failing jobs and the rest.
@@ -64,6 +76,11 @@ fn note(examination: &mut Examination<'_>, status: &NodeStatus, vitals: Option<&
     let leads = examination.shard.leader() == Some(id);
     let mut rest = status.note.clone();
     for (job, text) in vitals.iter().flat_map(|vitals| &vitals.failing_jobs) {
+        rest = rest.replace(text, "");
+        // Slow links have a problem of their own.
+        if job == Job::Links.name() && SlowLinks::find(examination.shard).is_some_and(|it| it.leader == id) {
+            continue;
+        }
         let kind = match job.split('_').next() {
             _ if Job::STAGES.iter().any(|stage| stage.name() == job) => Kind::Stalled,
             Some("backup") => Kind::Backup,
@@ -72,8 +89,10 @@ fn note(examination: &mut Examination<'_>, status: &NodeStatus, vitals: Option<&
             Some("slot") => Kind::Move,
             _ => Kind::Node,
         };
-        examination.add(kind, kind == Kind::Stalled && leads, Some(id), &format!("node {id}: {text}"));
-        rest = rest.replace(text, "");
+        let prolongs_outage =
+            SNAPSHOT_TRANSFER.iter().any(|it| it.name() == job) && !examination.shard.serves();
+        let is_critical = (kind == Kind::Stalled && leads) || prolongs_outage;
+        examination.add(kind, is_critical, Some(id), &format!("node {id}: {text}"));
     }
     if let Some(text) = vitals.and_then(|vitals| vitals.state_note.as_ref()) {
         examination.add(Kind::State, true, Some(id), &format!("node {id}: {text}"));
@@ -136,27 +155,6 @@ impl CertificateFacts {
                 self.missing_hosts.join(" and ")
             )
         })
-    }
-}
-
-/// The best period of the node is compared with the worst of the others, so a moment does not
-/// count, and neither does a time in which all disks were slow.
-fn slow_disk(examination: &mut Examination<'_>, id: u64, vitals: &Vitals) {
-    let shard = examination.shard;
-    let Some(own_us) = vitals.flushes.lowest_us else { return };
-    let voters = || shard.nodes.iter().filter(|node| shard.votes(node.id));
-    let times = voters()
-        .filter(|node| node.status.is_some())
-        .filter_map(|node| node.vitals.as_ref()?.flushes.highest_us);
-    let is_faster = |us: &u64| *us <= own_us / SLOW_FLUSH_FACTOR && own_us - us >= SLOW_FLUSH_US;
-    let faster = Vec::from_iter(times.filter(is_faster));
-    if let Some(others_us) = faster.iter().max().filter(|_| faster.len() > voters().count() / 2) {
-        let text = format!(
-            "the disk of node {id} is slow: an fsync takes {} ms, and at most {} ms on a majority",
-            own_us / 1000,
-            others_us.div_ceil(1000)
-        );
-        examination.warn(Kind::SlowDisk, Some(id), &text);
     }
 }
 

@@ -18,6 +18,7 @@ fn store(shards: ShardId) -> Facts {
             id,
             status: Some(status.into()),
             vitals: Some(Vitals { time_ms: NOW_MS, ..Vitals::default() }),
+            refusal: None,
         }
     };
     let mut health = Health::default();
@@ -303,19 +304,100 @@ fn a_state_that_has_differed_puts_data_at_risk() {
 }
 
 #[test]
-fn a_disk_is_slow_if_it_is_many_times_and_noticeably_slower_than_a_majority() {
+fn each_slow_disk_is_named_however_slow_the_others_are() {
     let slow = |milliseconds: [u64; 3]| {
         let mut facts = store(1);
         for (node, us) in milliseconds.map(|it| Some(it * 1000)).into_iter().enumerate() {
             vitals(&mut facts, node).flushes = FlushTimes { lowest_us: us, highest_us: us };
         }
-        Vec::from_iter(judge(&facts).problems.iter().map(|it| (it.kind, it.is_critical, it.node)))
+        let problems = judge(&facts).problems;
+        assert!(problems.iter().all(|it| it.kind == Kind::SlowDisk && !it.is_critical));
+        Vec::from_iter(problems.iter().filter_map(|it| it.node))
     };
-    assert_eq!(slow([200, 2, 3]), [(Kind::SlowDisk, false, Some(0))]);
-    assert_eq!(slow([2, 3, 200]), [(Kind::SlowDisk, false, Some(2))]);
-    for times in [[200, 200, 200], [200, 200, 2], [200, 100, 100], [10, 1, 1]] {
-        assert_eq!(slow(times), [], "{times:?}");
+    assert_eq!(slow([24, 1, 15]), [0; 0]);
+    assert_eq!(slow([2, 3, 25]), [2]);
+    assert_eq!(slow([80, 80, 2]), [0, 1]);
+    assert_eq!(slow([80, 80, 80]), [0, 1, 2]);
+}
+
+fn status(facts: &mut Facts, node: usize) -> &mut FullStatus {
+    facts.shards[0].nodes[node].status.as_mut().unwrap()
+}
+
+#[test]
+fn the_node_for_which_the_leader_delays_writes_is_named() {
+    let mut facts = store(1);
+    status(&mut facts, 1).delays_writes_for = Some(0);
+    assert_eq!(judge(&facts).verdict, State::Healthy, "node 1 no longer leads");
+    status(&mut facts, 0).delays_writes_for = Some(2);
+    vitals(&mut facts, 0).delays_writes_for_memory = true;
+    let verdict = judge(&facts);
+    let problems = Vec::from_iter(verdict.problems.iter().map(|it| (it.kind, it.node)));
+    assert_eq!(problems, [(Kind::Delay, Some(2)), (Kind::Delay, Some(0))]);
+    assert_eq!(verdict.summary, "3 of 3 nodes are up, but writes are slow.");
+}
+
+#[test]
+fn the_link_of_the_leader_is_blamed_instead_of_a_follower_if_all_links_are_slow() {
+    let blamed = |facts: &Facts| {
+        Vec::from_iter(judge(facts).problems.iter().map(|problem| (problem.kind, problem.node)))
+    };
+    let mut facts = store(1);
+    facts.shards[0].health.members[2].is_up = false;
+    assert_eq!(blamed(&facts), [(Kind::NodeDown, Some(2))]);
+
+    vitals(&mut facts, 0).slow_links = vec![1, 2];
+    vitals(&mut facts, 0).failing_jobs.insert("links".to_owned(), "they are slow".to_owned());
+    assert_eq!(blamed(&facts), [(Kind::SlowLink, Some(0))]);
+    assert_eq!(judge(&facts).summary, "3 of 3 nodes are up, but writes are slow.");
+
+    kill(&mut facts.shards[0], 2);
+    vitals(&mut facts, 0).slow_links = vec![1];
+    assert_eq!(blamed(&facts), [(Kind::SlowLink, None), (Kind::NodeDown, Some(2))]);
+}
+
+#[test]
+fn a_leader_that_nobody_hears_serves_nobody_before_the_election() {
+    let mut facts = store(1);
+    facts.shards[0].nodes[0].status = None;
+    vitals(&mut facts, 1).misses_leader = true;
+    assert_eq!(
+        judge(&facts).summary,
+        "2 of 3 nodes are up, and requests may fail: a leader does not answer."
+    );
+    vitals(&mut facts, 2).misses_leader = true;
+    let verdict = judge(&facts);
+    assert_eq!((verdict.verdict, verdict.shards[0].leader), (State::Unavailable, None));
+    assert_eq!(messages(&verdict), ["The leader, node 0, does not answer.", "Node 0 is down."]);
+}
+
+#[test]
+fn a_leading_witness_with_a_damaged_snapshot_is_an_outage_that_names_the_snapshot_first() {
+    let mut facts = store(1);
+    kill(&mut facts.shards[0], 0);
+    for (node, note) in [(1, "loading: 0 %"), (2, "it is damaged; this witness leads")] {
+        status(&mut facts, node).node.leader_id = Some(2);
+        status(&mut facts, node).node.note = note.to_owned();
+        vitals(&mut facts, node).is_loading = true;
     }
+    status(&mut facts, 2).node.role = Role::Leader;
+    status(&mut facts, 2).is_witness = true;
+    vitals(&mut facts, 2).failing_jobs.insert("snapshot_send".to_owned(), "it is damaged".to_owned());
+    let verdict = judge(&facts);
+    assert_eq!((verdict.verdict, messages(&verdict)[0]), (State::Unavailable, "Node 2: it is damaged."));
+}
+
+#[test]
+fn a_node_whose_handshake_fails_is_not_called_down() {
+    let mut facts = store(1);
+    kill(&mut facts.shards[0], 1);
+    facts.shards[0].nodes[1].refusal = Some("the certificate expired".to_owned());
+    assert_eq!(
+        messages(&judge(&facts)),
+        ["Node 1 runs, but new connections to it fail: the certificate expired."]
+    );
+    vitals(&mut facts, 1).certificate.expiry_ms = Some(NOW_MS);
+    assert_eq!(judge(&facts).summary, "2 of 3 nodes are up, but a certificate has expired.");
 }
 
 #[test]

@@ -10,6 +10,9 @@ use crate::command::Member;
 pub struct ReplicaSet {
     /// Empty in a map that a node of 0.3.0 has written.
     pub members: Vec<Member>,
+    /// The members that `members` lacks because they serve no client. Only reports use them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub witnesses: Vec<Member>,
     pub leader: Option<u64>,
     pub term: u64,
     /// The members that are not up.

@@ -39,6 +39,9 @@ pub struct Description {
     pub leader: Option<u64>,
     pub term: u64,
     pub members: Vec<Member>,
+    /// The members that `members` lacks because they serve no client.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub witnesses: Vec<Member>,
     /// The members that are not up.
     pub down: Vec<u64>,
     /// The index that the log of each member has reached.
@@ -78,7 +81,14 @@ impl Description {
 
     pub fn replica_set(&self) -> ReplicaSet {
         let Description { leader, term, port_offset, .. } = *self;
-        ReplicaSet { members: self.members.clone(), leader, term, down: self.down.clone(), port_offset }
+        ReplicaSet {
+            members: self.members.clone(),
+            witnesses: self.witnesses.clone(),
+            leader,
+            term,
+            down: self.down.clone(),
+            port_offset,
+        }
     }
 
     /// The peer port of the leader.
@@ -159,7 +169,11 @@ pub struct Progress {
 pub struct Listed {
     pub id: ShardId,
     pub cluster: String,
+    /// The peer ports of its data nodes.
     pub nodes: Vec<String>,
+    /// The peer ports of its witnesses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub witnesses: Vec<String>,
     pub leader: Option<String>,
     pub slots: Slots,
     pub slot_count: usize,

@@ -77,6 +77,7 @@ impl Reload {
         self.settings.password_file.clone_from(&settings.password_file);
         self.reload_password();
         self.certificates.reload_certificates();
+        self.failures.set(Job::Certificates, self.certificates.certificate_error());
         match self.password_error {
             None => tracing::info!("reloaded the log level, the password and the certificates"),
             Some(_) => tracing::info!("reloaded the log level and the certificates, but not the password"),

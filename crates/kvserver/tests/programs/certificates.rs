@@ -159,6 +159,7 @@ fn sighup_keeps_a_good_certificate_and_says_why() {
     // For kvctl, which shares the files.
     files.issue(|_| ());
     fixture.wait_until_served();
+    assert_fails(&fixture.kvctl(&["health"]), 4, "the certificates cannot be reloaded");
 }
 
 #[test]

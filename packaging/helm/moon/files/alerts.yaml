@@ -148,12 +148,33 @@ groups:
           description: "At the limit, writes that add data are refused unless maxmemory-policy evicts keys."
 
       - alert: KvFsyncSlow
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(kv_wal_fsync_duration_seconds_bucket[5m]))) > 0.1
+        # The verdict has only the limit on the median.
+        expr: |
+          histogram_quantile(0.99, sum by (job, instance, le) (rate(kv_wal_fsync_duration_seconds_bucket[5m]))) > 0.1 or (
+            histogram_quantile(0.99, sum by (job, instance, le) (rate(kv_wal_fsync_duration_seconds_bucket[5m])))
+              and histogram_quantile(0.5, sum by (job, instance, le) (rate(kv_wal_fsync_duration_seconds_bucket[5m]))) > 0.025
+          )
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The p99 fsync time of node {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: "Every write waits for an fsync on a majority. Look for other users of the disk, or use a faster one."
+
+      - alert: KvWritesDelayed
+        # The delays come and go with the snapshots.
+        expr: max_over_time(kv_disk_throttling_member[2m]) == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader {{ $labels.instance }} delays writes for the disk of node {{ $labels.member }}"
+          description: "The snapshots of that node are late, and its log would fill its disk. Give it a larger or faster disk."
+
+      - alert: KvWritesDelayed
+        expr: rate(kv_memory_throttled_writes_total[2m]) > 0 and on (job, instance) kv_raft_is_leader == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader {{ $labels.instance }} delays writes, because its memory grows too fast or is full"
 
       - alert: KvRequestsFail
         expr: |

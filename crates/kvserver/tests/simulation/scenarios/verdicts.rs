@@ -6,6 +6,7 @@ use std::time::Duration;
 use fiber_runtime::time;
 use kv_config::Config;
 use kv_config::Password;
+use kv_protocol::wire::proto::MemberChange;
 
 use super::scenario;
 use crate::cluster::{Cluster, Layout};
@@ -114,7 +115,7 @@ fn the_peers_of_a_node_that_listens_on_loopback_say_why_it_is_down() {
 }
 
 #[test]
-fn a_disk_is_named_while_it_alone_stays_slow() {
+fn a_disk_is_named_while_it_stays_slow() {
     scenario(Layout { settings: "election_ms=1000".to_owned(), ..Layout::default() }, |cluster| {
         let mut client = cluster.leader(0).connect();
         let slow = &cluster.followers(0)[0];
@@ -138,6 +139,61 @@ fn a_disk_is_named_while_it_alone_stays_slow() {
         assert_eq!(write_for(11).pop().unwrap(), [""; 0]);
 
         cluster.members(0).iter().for_each(|machine| throttle(machine));
-        assert_eq!(write_for(30).concat(), [""; 0], "all disks are slow");
+        let problems = write_for(30).pop().unwrap();
+        assert!(
+            problems.len() == 3 && problems.iter().all(|it| it.starts_with("The disk of")),
+            "{problems:?}"
+        );
+    });
+}
+
+#[test]
+fn a_dead_or_frozen_leader_is_an_outage_long_before_the_election() {
+    for fault in [Machine::kill, Machine::freeze] {
+        scenario(Layout { settings: "election_ms=5000".to_owned(), ..Layout::default() }, |cluster| {
+            cluster.await_health();
+            let leader = cluster.leader(0);
+            let follower = &cluster.followers(0)[0];
+            fault(&leader);
+            time::sleep(SECOND * 3 / 2);
+            assert_eq!(follower.findings().0[0], format!("The leader, node {}, does not answer.", leader.id));
+            assert_eq!(follower.verdict().unwrap(), "unavailable");
+            leader.kill();
+        });
+    }
+}
+
+#[test]
+fn a_witness_that_is_left_alone_counts_and_still_knows_the_other_shards() {
+    scenario(Layout { shards: 2, witness: Some(2), ..Layout::default() }, |cluster| {
+        cluster.await_health();
+        time::sleep(2 * COMPARISON_TIME);
+        cluster.data_members(1).iter().for_each(|machine| machine.kill());
+        // A node that starts knows of the other shard only what the slot map has.
+        let restarted = &cluster.followers(0)[0];
+        restart(cluster, restarted, |_| ());
+        time::sleep(COMPARISON_TIME);
+        let expected = [
+            "Shard 1: no quorum: 1 of 3 voters is reachable.",
+            "Shard 1: node 0 is down.",
+            "Shard 1: node 1 is down.",
+        ];
+        for machine in cluster.members(0).iter().chain(&cluster.members(1)[2..]) {
+            assert_eq!(machine.findings().0, expected, "{machine}");
+        }
+    });
+}
+
+#[test]
+fn a_removed_node_says_so_in_its_verdict() {
+    scenario(Layout::default(), |cluster| {
+        let removed = &cluster.followers(0)[0];
+        cluster.change_member(MemberChange::Remove, removed);
+        time::sleep(COMPARISON_TIME);
+        let remarks = removed.findings().1;
+        assert!(
+            remarks[0].starts_with(&format!("Node {}: this node is no member", removed.id)),
+            "{remarks:?}"
+        );
     });
 }
