@@ -95,8 +95,19 @@ pub fn limit_rate(from: &Host, to: &Host, bytes_per_second: u64) {
 /// # Panics
 /// Panics if `percent` is 100 or more.
 pub fn lose_packets(from: &Host, to: &Host, percent: u8) {
+    lose_long_packets(from, to, percent, 0);
+}
+
+/// As [`lose_packets`], for the packets with at least `bytes` of data. A bad cable hits those most.
+///
+/// # Panics
+/// Panics if `percent` is 100 or more.
+pub fn lose_long_packets(from: &Host, to: &Host, percent: u8, bytes: usize) {
     assert!(percent < 100, "a link that loses {percent} % is a cut");
-    with_defects(from, to, |defects| defects.loss_percent = percent);
+    with_defects(from, to, |defects| {
+        defects.loss_percent = percent;
+        defects.min_lost_bytes = bytes;
+    });
 }
 
 /// Stalls one of the connections between two hosts, as a firewall that has forgotten it does. The

@@ -23,6 +23,8 @@ pub(crate) struct Defects {
     pub(crate) max_packet_bytes: Option<usize>,
     pub(crate) bytes_per_second: Option<u64>,
     pub(crate) loss_percent: u8,
+    /// Shorter packets are never lost.
+    pub(crate) min_lost_bytes: usize,
 }
 
 impl Network {
@@ -61,9 +63,10 @@ impl Network {
         rate.map_or(0, |rate| bytes as u64 * 1_000_000_000 / rate)
     }
 
-    /// Draws the time that the retransmissions of a packet take.
-    pub(super) fn draw_loss_nanos(&self, link: Link) -> u64 {
-        let percent = self.defects.get(&link).map_or(0, |defects| usize::from(defects.loss_percent));
+    /// Draws the time that the retransmissions of a packet of `bytes` take.
+    pub(super) fn draw_loss_nanos(&self, link: Link, bytes: usize) -> u64 {
+        let defects = self.defects.get(&link).filter(|defects| bytes >= defects.min_lost_bytes);
+        let percent = defects.map_or(0, |defects| usize::from(defects.loss_percent));
         let is_lost = |_: &u32| percent > 0 && self.random.below(100) < percent;
         (0..MAX_LOSSES).take_while(is_lost).map(|losses| RETRANSMISSION_NANOS << losses).sum()
     }

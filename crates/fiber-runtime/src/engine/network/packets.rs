@@ -85,7 +85,7 @@ impl Network {
         let link = (from.host, to.host);
         let bytes = if let Segment::Data(bytes) = &segment { bytes.len() } else { 0 };
         let transmission = self.transmission_nanos(link, bytes);
-        let mut due = self.draw_arrival(link);
+        let mut due = self.draw_arrival(link, bytes);
         if let Ok(receiver) = self.socket(to) {
             due = due.max(receiver.last_arrival).saturating_add(transmission);
             receiver.last_arrival = due;
@@ -94,14 +94,14 @@ impl Network {
     }
 
     pub(super) fn send_syn(&mut self, client: SocketId, server: HostId, delay_nanos: u64) {
-        let due = self.draw_arrival((client.host, server)).saturating_add(delay_nanos);
+        let due = self.draw_arrival((client.host, server), 0).saturating_add(delay_nanos);
         self.schedule(due, Event::Arrival(Packet::Syn { client, server }));
     }
 
-    fn draw_arrival(&self, link: Link) -> u64 {
+    fn draw_arrival(&self, link: Link, bytes: usize) -> u64 {
         let latency = self.link_latency_nanos.get(&link).unwrap_or(&self.latency_nanos);
         let jitter = self.random.below_or_equal(latency.end() - latency.start());
-        self.now.saturating_add(latency.start() + jitter).saturating_add(self.draw_loss_nanos(link))
+        self.now.saturating_add(latency.start() + jitter).saturating_add(self.draw_loss_nanos(link, bytes))
     }
 
     fn carry_out(&mut self, event: Event) -> Result<(), c_int> {
@@ -109,7 +109,7 @@ impl Network {
         match event {
             Event::Arrival(packet) if stalls || !self.carries(packet.link()) => self.held.push(packet),
             Event::Arrival(Packet::Syn { client, server }) => {
-                let due = self.draw_arrival((server, client.host));
+                let due = self.draw_arrival((server, client.host), 0);
                 self.schedule(due, Event::Arrival(Packet::SynReply { client, server }));
             }
             Event::Arrival(Packet::SynReply { client, server }) => self.establish(client, server)?,
