@@ -126,6 +126,16 @@ impl Progress {
         self.window.sent.len()
     }
 
+    /// The bytes of the appends in flight.
+    pub(super) fn inflight_bytes(&self) -> u64 {
+        self.window.bytes + self.probed_bytes()
+    }
+
+    /// The bytes of all streamed appends that the peer has acknowledged.
+    pub(super) fn acknowledged_bytes(&self) -> u64 {
+        self.window.freed_bytes
+    }
+
     /// Whether entries may be sent, given the limits of the window.
     pub(super) fn may_send(&self, max_messages: usize, max_bytes: usize) -> bool {
         match self.state {
@@ -278,6 +288,8 @@ impl Progress {
 struct Window {
     sent: VecDeque<(Index, u64)>,
     bytes: u64,
+    /// The sum of all that answers have freed.
+    freed_bytes: u64,
 }
 
 impl Window {
@@ -292,6 +304,7 @@ impl Window {
         {
             self.sent.pop_front();
             self.bytes -= bytes;
+            self.freed_bytes += bytes;
         }
     }
 

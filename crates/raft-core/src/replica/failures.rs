@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::core::NodeId;
+
 use super::handle::Replica;
 use super::snapshot_health::SnapshotFailures;
 use super::state_machine::StateMachine;
@@ -15,9 +17,11 @@ pub struct Failures {
     pub apply: Option<String>,
     /// A write to the log hangs.
     pub log: Option<String>,
-    /// Large messages do not pass between this node and the voters that the text names. Only a
-    /// leader notices that, and a node that has stepped down for it.
+    /// Large messages do not pass between this node and the voters that the text names, or writes
+    /// wait for them. Only a leader notices that, and a node that has given way for it.
     pub links: Option<String>,
+    /// On a leader whose writes have waited for its links for seconds: the voters with slow links.
+    pub slow_links: Vec<NodeId>,
     /// This node has given up the leadership because of its slow disk, and still stands aside.
     pub has_slow_disk: bool,
     /// Why old entries were not read for a follower.
@@ -30,9 +34,18 @@ impl<S: StateMachine> Replica<S> {
     /// Returns what fails or hangs while the replica runs. If it has stopped,
     /// [`ReplicaStatus::stopped`](super::ReplicaStatus::stopped) has the reason.
     pub fn failures(&self) -> Failures {
-        let Hangs { apply, log, links, has_slow_disk, .. } = self.shared.hangs.lock(|hangs| hangs.clone());
+        let Hangs { apply, log, links, slow_links, has_slow_disk, .. } =
+            self.shared.hangs.lock(|hangs| hangs.clone());
         let log_read = self.shared.log_read_failure.lock(|failure| failure.clone());
-        Failures { apply, log, links, has_slow_disk, log_read, snapshots: self.snapshot_failures() }
+        Failures {
+            apply,
+            log,
+            links,
+            slow_links,
+            has_slow_disk,
+            log_read,
+            snapshots: self.snapshot_failures(),
+        }
     }
 }
 
@@ -43,7 +56,9 @@ pub(super) struct Hangs {
     pub(super) log: Option<String>,
     pub(super) save: Option<String>,
     pub(super) links: Option<String>,
+    pub(super) slow_links: Vec<NodeId>,
     pub(super) stands_back: bool,
+    pub(super) has_slow_links: bool,
     pub(super) has_slow_disk: bool,
 }
 

@@ -210,7 +210,7 @@ impl Core {
     pub(super) fn handle_heartbeat(&mut self, heartbeat: Heartbeat) {
         let Some(leader) = self.leader else { return };
         if stalls::is_about_apply(heartbeat.read_token) {
-            return self.answer_about_apply(leader, heartbeat.commit_index);
+            return self.answer_question(leader, heartbeat);
         }
         self.catch_up.heard_heartbeat(heartbeat.commit_index, self.timeout_ticks());
         let shared = self.shared_with_leader();

@@ -10,6 +10,7 @@
 //! follows within a tick.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -60,12 +61,17 @@ const REMOVED_TIMEOUTS: u32 = 4;
 /// leave.
 const MAX_REPEATED_BYTES: u64 = 512;
 
+/// How long the peer of a transfer may take to catch up. No command is accepted meanwhile.
+const LONGEST_CATCH_UP: Duration = Duration::from_secs(5);
+
 /// A leadership transfer that is in progress (thesis §3.10).
 #[derive(Clone, Copy, Debug)]
 struct Transfer {
     to: NodeId,
-    /// The ticks since the transfer began. The transfer fails after an election timeout.
+    /// The ticks since the transfer began.
     elapsed: u32,
+    /// The ticks since the peer last acknowledged new entries, or since the transfer began.
+    idle: u32,
     /// The peer was asked to campaign.
     asked: bool,
 }
@@ -316,6 +322,7 @@ impl Core {
             }
             self.broadcast_heartbeat(|_| true);
             self.ask_peers_in_doubt();
+            self.ask_about_links();
             self.ask_about_apply();
             self.ask_for_successor();
             self.repeat_transfer();
@@ -338,7 +345,7 @@ impl Core {
         }
         let heartbeat = self.config.heartbeat_ticks.saturating_sub(leader.heartbeat_elapsed);
         let check = self.timeout_ticks().saturating_sub(self.election_elapsed);
-        let transfer = leader.transfer.map_or(u32::MAX, |it| self.timeout_ticks().saturating_sub(it.elapsed));
+        let transfer = leader.transfer.map_or(u32::MAX, |it| self.timeout_ticks().saturating_sub(it.idle));
         heartbeat.min(check).min(transfer)
     }
 
@@ -435,6 +442,9 @@ impl Core {
                     ReplicationState::Replicate | ReplicationState::Snapshot => {}
                 }
                 if news {
+                    if let Some(transfer) = leader.transfer.as_mut().filter(|it| it.to == from) {
+                        transfer.idle = 0;
+                    }
                     self.advance_commit();
                     self.advance_transfer(from);
                 }
@@ -543,7 +553,7 @@ impl Core {
 
     pub(super) fn begin_transfer(&mut self, to: NodeId) {
         let RoleState::Leader(leader) = &mut self.role else { return };
-        leader.transfer = Some(Transfer { to, elapsed: 0, asked: false });
+        leader.transfer = Some(Transfer { to, elapsed: 0, idle: 0, asked: false });
         self.advance_transfer(to);
     }
 
@@ -595,13 +605,19 @@ impl Core {
         }
     }
 
-    /// Ends a transfer that takes an election timeout.
+    /// Ends a transfer whose peer makes no progress for an election timeout, or does not catch up
+    /// within [`LONGEST_CATCH_UP`].
     fn tick_transfer(&mut self) {
+        let Some(to) = self.transferring() else { return };
         let timeout_ticks = self.timeout_ticks();
+        let longest = self.ticks_in(LONGEST_CATCH_UP).max(timeout_ticks);
+        let is_catching_up = self.is_catching_up(to);
         let RoleState::Leader(leader) = &mut self.role else { return };
         let Some(transfer) = &mut leader.transfer else { return };
         transfer.elapsed += 1;
-        if transfer.elapsed >= timeout_ticks {
+        transfer.idle += 1;
+        let waits = transfer.idle < timeout_ticks || is_catching_up;
+        if !waits || transfer.elapsed >= longest && !transfer.asked {
             leader.transfer = None;
             leader.transfer_failed = true;
             // The transfer may have been part of a change of the members.

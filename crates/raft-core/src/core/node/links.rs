@@ -16,14 +16,16 @@
 //! trial judges the link alone.
 //!
 //! A link *fails* if either direction has taken [`TRIAL_TIMEOUT`]. The time in which bytes arrive
-//! does not count, so a slow link does not fail, however large an entry or a forwarded request is.
-//! Only the sender learns that its bytes arrive, so a voter reports that with a short "moving". A
-//! queue of short requests may show no such progress, and fails the link if it delays the echo.
+//! does not count, so a [slow link](super::slow_links) does not fail, however large an entry or a
+//! forwarded request is. Only the sender learns that its bytes arrive, so a voter reports that with
+//! a short "moving". A queue of short requests may show no such progress, and fails the link if it
+//! delays the echo.
 //!
 //! A voter whose link fails counts as [stalled](super::stalls). If the remaining voters are no
-//! majority, and the others can elect a leader, this one steps down. It *stands back* then: it
-//! counts as stalled itself, and goes on with its trials until they pass with a majority. None of
-//! this affects safety.
+//! majority, and the others can elect a leader, this one steps down. If all others are stalled, one
+//! of them must first show that its own links work. The former leader *stands back*: it counts as
+//! stalled itself, and goes on with its trials until they pass with a majority. None of this
+//! affects safety.
 //!
 //! # Earlier releases
 //!
@@ -45,11 +47,12 @@ use bytes::Bytes;
 
 use crate::core::effect::Effect;
 use crate::core::message::{AppendEntries, AppendRejection, AppendResponse, Body, Message};
-use crate::core::progress::{Progress, QUESTIONS};
+use crate::core::progress::{Progress, QUESTIONS, ReplicationState};
 use crate::core::quorum::VoteResult;
 use crate::core::random::Random;
 use crate::core::types::{Entry, EntryId, EntryKind, Index, NodeId, Term};
 
+use super::slow_links::{Speed, Timing};
 use super::{Core, RoleState};
 
 /// The index that a trial follows, and the one of its echo and of "arrived". No question has them.
@@ -61,14 +64,14 @@ const MOVING: EntryId = EntryId { term: 0, index: 1 };
 
 /// The smallest trial. It exceeds a jumbo frame of 9,000 bytes, and fits into the first window of
 /// a TCP connection.
-const TRIAL_BYTES: usize = 10 << 10;
+pub(super) const TRIAL_BYTES: usize = 10 << 10;
 
 /// The pause after a trial that has passed.
 const PERIOD: Duration = Duration::from_secs(2);
 
 /// The time after which a trial without an answer is repeated, and after which entries are stuck.
 /// A report of arriving bytes excuses as much time.
-const RETRY: Duration = Duration::from_secs(1);
+pub(super) const RETRY: Duration = Duration::from_secs(1);
 
 /// How long one direction of a trial may take, but at least [`MIN_ELECTION_TIMEOUTS`]. Two
 /// impaired leaders in a row must leave time for a healthy one within 10 s.
@@ -83,13 +86,16 @@ const TRIAL_BYTES_PER_SECOND: u64 = 256 << 10;
 /// Without reports of arriving bytes, a trial may take a second longer for this many bytes.
 const SLOWEST_BYTES_PER_SECOND: u64 = 32 << 10;
 
-/// The links from this node to the other voters, while it leads or stands back.
+/// The links from this node to the other voters, while it leads, stands back, or is asked to try
+/// them.
 #[derive(Debug, Default)]
 pub(super) struct Links {
     links: BTreeMap<NodeId, Link>,
     /// The last term that this node has led.
     term: Term,
-    stands_back: bool,
+    /// Whether this node has stepped down because its links fail.
+    have_failed: bool,
+    pub(super) speed: Speed,
     /// The last leader that has sent a trial, with its number of [`Core::set_link_progress`].
     tried_by: Option<(NodeId, Option<u64>)>,
     /// [`TRIAL_BYTES`] that do not compress.
@@ -98,8 +104,9 @@ pub(super) struct Links {
 
 /// The trials with one voter. All times are ticks.
 #[derive(Debug, Default)]
-struct Link {
+pub(super) struct Link {
     stage: Stage,
+    pub(super) timing: Timing,
     /// The time until the next trial.
     due: u32,
     /// The time for which no trial has arrived, less the time in which bytes did.
@@ -193,7 +200,32 @@ impl Link {
 
 impl Links {
     pub(super) fn stands_back(&self) -> bool {
-        self.stands_back
+        self.have_failed || self.speed.rests()
+    }
+
+    /// Lets this node lead again although its links have failed.
+    pub(super) fn forget_failure(&mut self) {
+        self.have_failed = false;
+    }
+
+    /// The links to the voters that count as heard.
+    pub(super) fn heard(&self) -> impl Iterator<Item = (NodeId, &Link)> {
+        self.links.iter().filter(|(_, link)| link.heard > 0).map(|(id, link)| (*id, link))
+    }
+
+    /// Forgets the trials so far. The next ones are `due` after that many ticks.
+    pub(super) fn start_over(&mut self, due: u32) {
+        for link in self.links.values_mut() {
+            let Link { heard, match_index, stuck_bytes, reports, .. } = *link;
+            *link = Link { due, heard, match_index, stuck_bytes, reports, ..Link::default() };
+        }
+    }
+
+    /// Notes that `peer` offers to lead, which counts for `ticks`.
+    pub(super) fn note_offer(&mut self, peer: NodeId, ticks: u32) {
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.timing.note_offer(ticks);
+        }
     }
 
     /// Begins anew, for a node that has won the election of `term`.
@@ -201,14 +233,16 @@ impl Links {
         self.links.clear();
         self.tried_by = None;
         self.term = term;
-        self.stands_back = false;
+        self.have_failed = false;
+        self.speed = Speed::default();
     }
 }
 
 impl Core {
-    /// Lets this node give up its leadership if its large messages reach no majority for 3 s, or if
-    /// its disk has been much slower than those of a majority for 10 s. It then accepts no transfer
-    /// and campaigns late until the fault has ended. `tick` is the length of a tick.
+    /// Lets this node give up its leadership if for 3 s its large messages reach no majority, or
+    /// reach it slowly while another voter has much faster links, or if its disk has been much
+    /// slower than those of a majority for 10 s. It then accepts no transfer and campaigns late
+    /// until the fault has ended. `tick` is the length of a tick.
     ///
     /// For that, a leader exchanges 10 KiB with each voter every 2 s. Off by default; a replica
     /// turns it on.
@@ -242,33 +276,56 @@ impl Core {
 
     /// The voters whose links fail, of a node that leads or stands back.
     pub(crate) fn failing_links(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let (timeout, second) = (self.trial_timeout(), self.ticks_in(Duration::from_secs(1)));
-        let fails = move |link: &Link| link.heard > 0 && link.fails(timeout, second);
-        self.links.links.iter().filter(move |(_, link)| fails(link)).map(|(id, _)| *id)
+        let is_judged = matches!(self.role, RoleState::Leader(_)) || self.links.stands_back();
+        self.links.heard().filter(move |(_, link)| is_judged && self.link_fails(link)).map(|(id, _)| id)
+    }
+
+    pub(super) fn link_fails(&self, link: &Link) -> bool {
+        link.fails(self.trial_timeout(), self.ticks_in(Duration::from_secs(1)))
+    }
+
+    /// As a leader: whether `peer` lacks entries, and what it is sent arrives.
+    pub(super) fn is_catching_up(&self, peer: NodeId) -> bool {
+        let RoleState::Leader(leader) = &self.role else { return false };
+        let (Some(progress), Some(link)) = (leader.find(peer), self.links.links.get(&peer)) else {
+            return false;
+        };
+        // Reports of arriving bytes come once in `RETRY`.
+        let allowance = link.allowance(self.ticks_in(Duration::from_secs(1)));
+        let limit = self.ticks_in(RETRY).saturating_add(self.timeout_ticks()).saturating_add(allowance);
+        let moves = progress.state == ReplicationState::Snapshot || link.stuck < limit;
+        progress.match_index < self.log.last().index && link.heard > 0 && moves && !self.link_fails(link)
+    }
+
+    /// As a leader: whether the voters that it hears are a majority without it.
+    pub(super) fn others_can_elect(&self) -> bool {
+        let is_heard = |id| self.links.links.get(&id).is_some_and(|link| link.heard > 0);
+        self.membership().quorum().vote(|id| Some(is_heard(id))) == VoteResult::Won
     }
 
     /// As a leader: whether a trial with `peer` has passed, and none is late.
-    #[cfg(feature = "replica")]
     pub(crate) fn has_sound_link(&self, peer: NodeId) -> bool {
         let limit = self.ticks_in(RETRY).max(self.timeout_ticks());
-        let is_sound = |link: &Link| link.has_passed && link.outward.max(link.inward) < limit;
+        let is_sound =
+            |link: &Link| link.heard > 0 && link.has_passed && link.outward.max(link.inward) < limit;
         self.links.links.get(&peer).is_some_and(is_sound)
     }
 
-    /// Whether this node has stepped down because of its links, and they still fail.
+    /// Whether this node has stepped down because of its links, and no trials have passed since.
     #[cfg(feature = "replica")]
     pub(crate) fn stands_back(&self) -> bool {
-        self.links.stands_back
+        self.links.have_failed
     }
 
-    fn trial_timeout(&self) -> u32 {
+    pub(super) fn trial_timeout(&self) -> u32 {
         self.ticks_in(TRIAL_TIMEOUT).max(self.timeout_ticks().saturating_mul(MIN_ELECTION_TIMEOUTS))
     }
 
     /// Handles a tick in any role: sends the trials that are due, and judges the links.
     pub(super) fn tick_links(&mut self) {
         let leads = matches!(self.role, RoleState::Leader(_));
-        if self.tick_length.is_none() || !leads && !self.links.stands_back {
+        self.links.speed.tick();
+        if self.tick_length.is_none() || !leads && !self.links.stands_back() && !self.links.speed.is_asked() {
             return self.links.links.clear();
         }
         self.follow_voters();
@@ -278,12 +335,14 @@ impl Core {
         }
         if leads {
             self.step_down_for_working_links();
+            self.give_way_to_faster_links();
         } else {
             let passes =
                 |id| id == self.config.id || self.links.links.get(&id).is_some_and(|it| it.has_passed);
             let quorum = self.membership().quorum();
             let is_cut_off = quorum.vote(|id| Some(passes(id))) != VoteResult::Won;
-            self.links.stands_back = is_cut_off && quorum.contains(self.config.id);
+            self.links.have_failed &= is_cut_off && quorum.contains(self.config.id);
+            self.end_rest_of_fast_links();
         }
     }
 
@@ -296,9 +355,13 @@ impl Core {
             let link = self.links.links.entry(id).or_default();
             match &self.role {
                 RoleState::Leader(leader) => {
-                    leader.find(id).inspect(|progress| link.follow(progress, timeout, retry));
+                    let Some(progress) = leader.find(id) else { continue };
+                    link.follow(progress, timeout, retry);
+                    link.timing.follow(progress, self.config.max_append_bytes as u64);
                 }
-                // Followers do not hear each other, so a node that stands back tries all voters.
+                // A trial would add to the load of a leader that asks for it.
+                _ if self.links.speed.is_asked() && self.leader == Some(id) => link.heard = 0,
+                // Followers do not hear each other, so they try all voters.
                 _ => link.heard = timeout,
             }
         }
@@ -307,14 +370,18 @@ impl Core {
     fn send_trials(&mut self) {
         let (retry, second) = (self.ticks_in(RETRY), self.ticks_in(Duration::from_secs(1)));
         let last = self.log.last().index;
+        let (slow_ticks, goal) = (self.slow_ticks(), self.goal());
         let mut trials = Vec::new();
         for (id, link) in self.links.links.iter_mut().filter(|(_, link)| link.heard > 0) {
             link.tick();
-            if link.due > 0 {
+            link.timing.tick(slow_ticks, goal);
+            if link.due > 0 && !goal.is_some_and(|goal| link.timing.is_eased_by(goal)) {
                 continue;
             }
-            let is_large = link.stuck >= retry && link.stays_small == 0 || self.links.stands_back;
-            link.trial_bytes = (TRIAL_BYTES as u64).max(if is_large { link.stuck_bytes } else { 0 });
+            let is_large = link.stuck >= retry && link.stays_small == 0 || self.links.have_failed;
+            let least = goal.filter(|_| !link.timing.is_waiting()).map_or(TRIAL_BYTES as u64, |it| it.bytes);
+            link.trial_bytes = least.max(if is_large { link.stuck_bytes } else { 0 });
+            link.timing.begin(link.trial_bytes, least);
             link.due = retry.saturating_add(link.allowance(second));
             if !matches!(link.stage, Stage::Sent(_)) {
                 link.stage = Stage::Sent(last);
@@ -328,6 +395,7 @@ impl Core {
 
     fn step_down_for_working_links(&mut self) {
         let failing: Vec<NodeId> = self.failing_links().collect();
+        let others_can_elect = self.others_can_elect();
         let RoleState::Leader(leader) = &mut self.role else { return };
         leader.stalls.failing_links.clone_from(&failing);
         leader.stalls.lacks_links = false;
@@ -337,14 +405,18 @@ impl Core {
         let quorum = self.members.current().quorum();
         let is_heard = |id| self.links.links.get(&id).is_some_and(|link| link.heard > 0);
         let works = |id| id == self.config.id || is_heard(id) && !failing.contains(&id);
-        let others_can_elect = quorum.vote(|id| Some(is_heard(id))) == VoteResult::Won;
         leader.stalls.lacks_links = others_can_elect && quorum.vote(|id| Some(works(id))) != VoteResult::Won;
         // If all links of the cluster fail, the last node that wins an election stays.
-        if !leader.stalls.lacks_links || !self.hears_successor() {
+        if !leader.stalls.lacks_links || !self.hears_successor() && !self.has_offer() {
             return;
         }
+        self.step_down_until_trials_pass();
+    }
+
+    /// The trials are then as large as the appends that were stuck.
+    pub(super) fn step_down_until_trials_pass(&mut self) {
         self.links.links.values_mut().for_each(|link| link.has_passed = false);
-        self.links.stands_back = true;
+        self.links.have_failed = true;
         self.become_follower(self.term, None);
     }
 
@@ -391,12 +463,16 @@ impl Core {
             }
             (REPLY, true) | (TRIAL, false) => {
                 let (period, second) = (self.ticks_in(PERIOD), self.ticks_in(Duration::from_secs(1)));
+                let (slow_ticks, goal) = (self.slow_ticks(), self.goal());
                 if let Some(link) = self.links.links.get_mut(&from) {
+                    // The echo of a repeated trial may come after that of the first.
+                    if link.stage != Stage::Idle {
+                        link.due = link.timing.end(slow_ticks, goal, second).unwrap_or(period);
+                    }
                     link.stage = Stage::Idle;
                     link.outward = 0;
                     link.inward = 0;
                     link.has_passed = true;
-                    link.due = period;
                     let pause = time_for(link.trial_bytes, TRIAL_BYTES_PER_SECOND, second);
                     link.stays_small = link.stays_small.max(pause);
                 }

@@ -87,10 +87,11 @@ impl Core {
     /// Handles the leader's request to take over the leadership (thesis §3.10).
     pub(super) fn handle_timeout_now(&mut self) {
         let index = if self.apply_watch.is_on() { self.log.applicable() } else { 0 };
-        // Under a witness no client is served, so even a stalled data node takes over.
+        // Under a witness no client is served, so even a stalled data node takes over. One that
+        // stands back would stop the catch-up of a better one, so it waits until its rest is ended.
         let relieves_witness =
             self.witness.is_none() && self.leader.is_some_and(|id| self.is_listed_witness(id));
-        let accepts = relieves_witness || !self.is_stalled();
+        let accepts = relieves_witness && !self.links.stands_back() || !self.is_stalled();
         let RoleState::Follower(follower) = &mut self.role else { return };
         follower.take_over = accepts.then_some(TakeOver { index, ticks: self.config.heartbeat_ticks });
         self.take_over_if_applied();

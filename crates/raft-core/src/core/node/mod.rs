@@ -24,6 +24,7 @@ mod links;
 mod loading;
 mod members;
 mod output;
+mod slow_links;
 mod stalls;
 mod witness;
 

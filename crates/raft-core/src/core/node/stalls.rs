@@ -25,12 +25,15 @@
 //! releases ignore a report. Their followers echo a question, which is no report. A node that is no
 //! longer stalled reports that it has applied entry 0. A leader that hears only stalled voters asks
 //! them about that entry if its links fail, or if it has applied nothing for the timeout. A node
-//! that stands aside only for its slow disk then offers to lead again.
+//! that stands aside only for its slow disk or its slow links then offers to lead again.
+//!
+//! A leader with [slow links](super::slow_links) asks about entry 1, with its rate in the token. A
+//! report about that entry is an offer to lead. A follower of an earlier release makes it at once.
 //!
 //! ```text
 //!   bit 44       set
 //!   bits 42..44  0 question, 1 applied, 2 stalled, 3 a witness wants a snapshot
-//!   bits 0..42   the low bits of the index in question
+//!   bits 0..42   the low bits of the index in question; or bit 41, and a rate in bytes a second
 //! ```
 
 use std::collections::BTreeMap;
@@ -47,6 +50,10 @@ const QUESTION: ReadToken = 0b100 << 42;
 const APPLIED: ReadToken = 0b101 << 42;
 const STALLED: ReadToken = 0b110 << 42;
 pub(super) const WANTS_SNAPSHOT: ReadToken = 0b111 << 42;
+
+/// Marks a question that has a rate, and the entry that such a question and its answer name.
+const RATE: ReadToken = 1 << 41;
+const OFFER: Index = 1;
 
 /// A node is stalled after the timeout divided by this.
 const STALL_DIVISOR: u32 = 5;
@@ -193,7 +200,9 @@ impl Core {
         }
         let usual = self.timeout_ticks().saturating_mul(CAMPAIGN_DELAY_TIMEOUTS);
         let delay = self.witness_delay().unwrap_or(usual);
-        if self.links.stands_back() { delay.max(self.ticks_in(STANDING_BACK_DELAY)) } else { delay }
+        // A node that is stalled for another reason has campaigned by then.
+        let last = usual.saturating_add(self.timeout_ticks().saturating_mul(2));
+        if self.links.stands_back() { delay.max(last).max(self.ticks_in(STANDING_BACK_DELAY)) } else { delay }
     }
 
     pub(super) fn tick_apply_watch(&mut self) {
@@ -265,14 +274,41 @@ impl Core {
         }
         let stalled = stalls.reports.keys().copied().filter(|peer| stalls.has_reported_stall(*peer));
         for peer in stalled.collect::<Vec<_>>() {
-            self.send(peer, Body::Heartbeat(Heartbeat { commit_index: 0, read_token: QUESTION }));
+            self.end_rest_of(peer);
         }
     }
 
-    pub(super) fn answer_about_apply(&mut self, leader: NodeId, index: Index) {
+    /// Tells a stalled peer that this leader cannot serve, and has no other successor.
+    pub(super) fn end_rest_of(&mut self, peer: NodeId) {
+        self.send(peer, Body::Heartbeat(Heartbeat { commit_index: 0, read_token: QUESTION }));
+    }
+
+    /// Asks the voters whether their links are faster, if writes wait for those of this leader.
+    pub(super) fn ask_about_links(&mut self) {
+        let Some(rate) = self.rate_to_exceed() else { return };
+        let question = Heartbeat { commit_index: OFFER, read_token: QUESTION | RATE | rate.min(RATE - 1) };
+        for peer in self.links.heard().map(|(id, _)| id).collect::<Vec<_>>() {
+            self.send(peer, Body::Heartbeat(question));
+        }
+    }
+
+    pub(super) fn answer_question(&mut self, leader: NodeId, question: Heartbeat) {
+        let index = question.commit_index;
+        if index == OFFER && question.read_token & RATE != 0 {
+            if self.exceeds_rate(leader, question.read_token & (RATE - 1)) {
+                let read_token = OFFER | if self.is_stalled() { STALLED } else { APPLIED };
+                self.send(leader, Body::HeartbeatResponse(HeartbeatResponse { read_token }));
+            }
+            return;
+        }
         if index == 0 {
-            // The leader cannot serve, and a slow disk is better than that.
+            // The leader cannot serve, and a slow disk or a slow link is better than that.
             self.disk.end_rest();
+            self.links.speed.end_rest();
+            if self.is_listed_witness(leader) {
+                // Links that fail may still pass short writes.
+                self.links.forget_failure();
+            }
         }
         if self.log.applied() >= index && !self.is_stalled() && self.may_campaign() {
             let report = HeartbeatResponse { read_token: APPLIED | (index & INDEX) };
@@ -298,8 +334,11 @@ impl Core {
             return self.note_snapshot_request(from, token);
         }
         let ticks = self.timeout_ticks();
-        if let RoleState::Leader(leader) = &mut self.role {
-            leader.stalls.reports.insert(from, (token, ticks));
+        let RoleState::Leader(leader) = &mut self.role else { return };
+        let report = if token & !INDEX == STALLED { STALLED } else { token };
+        leader.stalls.reports.insert(from, (report, ticks));
+        if token == APPLIED | OFFER || token == STALLED | OFFER {
+            self.links.note_offer(from, ticks);
         }
     }
 }

@@ -5,14 +5,14 @@
 //! A witness is always [stalled](super::stalls), so no leader transfers to it, and it campaigns
 //! late. It campaigns at the usual time if a candidate's log is behind its own, because that
 //! candidate cannot win. As the leader it replicates its log or its snapshot, and transfers to the
-//! first data node that has the whole log.
+//! first data node that has the whole log and a working link. If that node does not take over, the
+//! next one gets its turn.
 //!
 //! A witness cannot take a snapshot, so it asks its leader for one. The request is the answer to a
 //! heartbeat, with a token of [`stalls`](super::stalls).
 
 use bytes::Bytes;
 
-use crate::core::membership::Member;
 use crate::core::message::{Body, HeartbeatResponse, ReadToken};
 use crate::core::types::{EntryId, EntryKind, Index, NodeId};
 
@@ -34,6 +34,10 @@ pub(super) struct Witness {
     /// Ticks since it became the leader, and until it may begin the next transfer.
     led_ticks: u32,
     resting_ticks: u32,
+    /// The nodes to which it has tried to transfer in this term, with the latest one last.
+    tried: Vec<NodeId>,
+    /// Ticks for which it has led, and no data node has been catching up.
+    quiet_ticks: u32,
     /// The entry that the next snapshot must include, and the ticks until it asks again.
     wanted: Option<Index>,
     asking_ticks: u32,
@@ -100,16 +104,20 @@ impl Core {
 
     pub(super) fn tick_witness(&mut self) {
         let timeout_ticks = self.timeout_ticks();
+        let is_feeding = self.witness.is_some() && self.data_voters().any(|id| self.is_catching_up(id));
         let Some(witness) = &mut self.witness else { return };
         witness.needed_ticks = witness.needed_ticks.saturating_sub(1);
         witness.asking_ticks = witness.asking_ticks.saturating_sub(1);
         if matches!(self.role, RoleState::Leader(_)) {
             witness.led_ticks = witness.led_ticks.saturating_add(1);
             witness.resting_ticks = witness.resting_ticks.saturating_sub(1);
+            witness.quiet_ticks = if is_feeding { 0 } else { witness.quiet_ticks.saturating_add(1) };
             return self.transfer_to_data_node(timeout_ticks.saturating_mul(TRANSFER_TIMEOUTS));
         }
         witness.led_ticks = 0;
         witness.resting_ticks = 0;
+        witness.quiet_ticks = 0;
+        witness.tried.clear();
         if let (Some(wanted), Some(leader), 0) = (witness.wanted, self.leader, witness.asking_ticks) {
             witness.asking_ticks = timeout_ticks;
             let read_token = WANTS_SNAPSHOT | (wanted & INDEX);
@@ -117,23 +125,39 @@ impl Core {
         }
     }
 
+    fn data_voters(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.membership().members().iter().filter(|member| member.is_data_voter()).map(|member| member.id)
+    }
+
     /// Even a stalled data node is a better leader than a witness, but the others get `wait` ticks
-    /// to catch up first.
+    /// to catch up first. A node whose link fails gets its turn only if no other one works.
+    /// A node that stands back refuses, until the others have had their time to take over.
     fn transfer_to_data_node(&mut self, wait: u32) {
-        let (RoleState::Leader(leader), Some(witness)) = (&self.role, &mut self.witness) else { return };
+        let (RoleState::Leader(leader), Some(witness)) = (&self.role, &self.witness) else { return };
         if leader.transferring().is_some() || witness.resting_ticks > 0 {
             return;
         }
-        let members = self.members.current();
-        let ready = leader.peers.iter().filter(|(id, progress)| {
-            members.get(*id).is_some_and(Member::is_data_voter)
-                && progress.recent_active
-                && progress.match_index == self.log.last().index
-                && (witness.led_ticks >= wait || !leader.stalls.is_stalled(*id))
+        let has_waited = witness.led_ticks >= wait;
+        let one_works = witness.quiet_ticks == 0 || self.data_voters().any(|id| self.has_sound_link(id));
+        let has_log = |id| {
+            leader.find(id).is_some_and(|it| it.recent_active && it.match_index == self.log.last().index)
+        };
+        let ready = self.data_voters().filter(|id| {
+            has_log(*id)
+                && (has_waited || !leader.stalls.is_stalled(*id))
+                && (self.has_sound_link(*id) || has_waited && !one_works)
         });
-        if let Some(to) = ready.map(|(id, _)| *id).min_by_key(|id| leader.stalls.is_stalled(*id)) {
-            witness.resting_ticks = wait;
-            self.begin_transfer(to);
+        let last_try = |id: NodeId| witness.tried.iter().position(|tried| *tried == id);
+        let rank = |id: &NodeId| (last_try(*id), leader.stalls.is_stalled(*id));
+        let Some(to) = ready.min_by_key(rank) else { return };
+        if last_try(to).is_some() && witness.quiet_ticks >= self.trial_timeout() {
+            self.end_rest_of(to);
         }
+        if let Some(witness) = &mut self.witness {
+            witness.resting_ticks = wait;
+            witness.tried.retain(|id| *id != to);
+            witness.tried.push(to);
+        }
+        self.begin_transfer(to);
     }
 }

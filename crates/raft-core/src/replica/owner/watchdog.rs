@@ -73,7 +73,9 @@ impl Watchdog {
             log: hangs(self.log.ticks).then(|| format!("the disk is full or hangs after entry {durable}")),
             save: hangs(self.save.ticks).then(|| "`write_to` or the disk hangs".to_owned()),
             links: describe_links(core),
+            slow_links: core.slow_links().collect(),
             stands_back: core.stands_back(),
+            has_slow_links: core.has_slow_links(),
             has_slow_disk: core.has_slow_disk(),
         };
         self.publish(now, shared);
@@ -82,8 +84,11 @@ impl Watchdog {
 
     fn publish(&self, now: Hangs, shared: &Shared) {
         let before = shared.hangs.lock(|hangs| std::mem::replace(hangs, now.clone()));
-        if now.stands_back && !before.stands_back {
+        if now.stands_back && !before.stands_back && !now.has_slow_links {
             tracing::warn!(id = %self.id, "a leader steps down: its large messages reach no majority");
+        }
+        if now.has_slow_links && !before.has_slow_links {
+            tracing::warn!(id = %self.id, "a leader with slow links gives way to a node with faster ones");
         }
         if now.has_slow_disk && !before.has_slow_disk {
             tracing::warn!(id = %self.id, "a leader with a slow disk transfers the leadership");
@@ -113,10 +118,20 @@ impl Job {
 }
 
 fn describe_links(core: &Core) -> Option<String> {
-    let voters: Vec<String> = core.failing_links().map(|id| format!("node {id}")).collect();
+    if core.has_slow_links() {
+        return Some("its links are slow, so this node does not lead".to_owned());
+    }
     let consequence = if core.stands_back() { ", so this node does not lead" } else { "" };
-    let text = || format!("large messages do not pass to or from {}{consequence}", voters.join(" and "));
-    (!voters.is_empty()).then(text)
+    let failing = names(core.failing_links());
+    let failing =
+        failing.map(|voters| format!("large messages do not pass to or from {voters}{consequence}"));
+    failing.or_else(|| Some(format!("writes wait for the slow links to {}", names(core.slow_links())?)))
+}
+
+/// Lists nodes for people, if there are any.
+fn names(nodes: impl Iterator<Item = NodeId>) -> Option<String> {
+    let names: Vec<String> = nodes.map(|id| format!("node {id}")).collect();
+    (!names.is_empty()).then(|| names.join(" and "))
 }
 
 /// A peer that has caught up by the log, or was removed, needs no snapshot.

@@ -3,13 +3,13 @@
 use super::*;
 use crate::core::Membership;
 
-const SECOND: Duration = Duration::from_secs(1);
+pub(super) const SECOND: Duration = Duration::from_secs(1);
 
 /// The time within which a healthy majority serves.
-const BOUND: Duration = Duration::from_secs(10);
+pub(super) const BOUND: Duration = Duration::from_secs(10);
 
 /// Gives a node the highest priority, and waits until it leads.
-fn prefer(cluster: &Cluster, node: usize) {
+pub(super) fn prefer(cluster: &Cluster, node: usize) {
     let prioritize = move |members: &mut Membership| {
         let mut member = members.get(NodeId(node as u64)).unwrap().clone();
         member.priority = 10;
@@ -20,7 +20,7 @@ fn prefer(cluster: &Cluster, node: usize) {
 }
 
 /// Lets only appends up to `bytes` pass on the links for which `is_hit(from, to)` holds.
-fn limit(cluster: &Cluster, bytes: usize, is_hit: impl Fn(u64, u64) -> bool) {
+pub(super) fn limit(cluster: &Cluster, bytes: usize, is_hit: impl Fn(u64, u64) -> bool) {
     let nodes = cluster.machines.len() as u64;
     let links = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
     let hit =
@@ -29,7 +29,7 @@ fn limit(cluster: &Cluster, bytes: usize, is_hit: impl Fn(u64, u64) -> bool) {
     cluster.net.append_limits.lock(|old| *old = limits);
 }
 
-fn term(cluster: &Cluster) -> u64 {
+pub(super) fn term(cluster: &Cluster) -> u64 {
     cluster.running().into_iter().map(|node| cluster.replica(node).status().term).max().unwrap()
 }
 
@@ -99,7 +99,8 @@ fn a_leader_waits_for_its_echoes_as_long_as_bytes_of_the_voters_arrive() {
     simulate(11, plain, |cluster| {
         prefer(&cluster, 0);
         let before = term(&cluster);
-        limit(&cluster, 1400, |_, to| to == 0);
+        // No other node has better links.
+        limit(&cluster, 1400, |from, _| from != 0);
         for reports in 0..40 {
             cluster.net.progress.lock(|progress| progress.insert(NodeId(0), reports));
             time::sleep(SECOND / 2);

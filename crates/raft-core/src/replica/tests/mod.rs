@@ -17,6 +17,7 @@ mod kept;
 mod members;
 mod reads;
 mod real;
+mod slow_links;
 mod snapshots;
 mod witness;
 
@@ -135,6 +136,8 @@ struct Net {
     loss: Spin<u64>,
     /// For some links, by sender and receiver: the largest append that passes.
     append_limits: Spin<BTreeMap<(NodeId, NodeId), usize>>,
+    /// For some senders: the bytes of appends that leave in a second, and when the last one has left.
+    rates: Spin<BTreeMap<NodeId, (u64, Instant)>>,
     /// For some receivers: how often they have reported that bytes arrive.
     progress: Spin<BTreeMap<NodeId, u64>>,
     chunks: Spin<u64>,
@@ -166,6 +169,18 @@ impl Net {
         self.distance.lock(|distance| *distance) + Duration::from_micros(50 + sim::random_u64() % 1000)
     }
 
+    /// Queues an append at its sender, and returns how long it waits there.
+    fn queue(&self, message: &Message) -> Duration {
+        let (bytes, now) = (super::handle::entry_bytes(message) as u64, time::now());
+        self.rates.lock(|rates| match (&message.body, rates.get_mut(&message.from)) {
+            (Body::AppendEntries(_), Some((rate, free))) => {
+                *free = now.max(*free) + Duration::from_micros(1100 + bytes * 1_000_000 / *rate);
+                *free - now
+            }
+            _ => Duration::ZERO,
+        })
+    }
+
     fn reach(&self, from: NodeId, to: NodeId) -> Option<Replica<Ledger>> {
         if self.cut.lock(|cut| cut.contains(&from) || cut.contains(&to)) {
             return None;
@@ -191,7 +206,7 @@ impl Transport for End {
         if is_unheard || is_starved || is_too_large || sim::random_u64() % 100 < loss {
             return Ok(());
         }
-        let delay = net.delay();
+        let delay = net.delay() + net.queue(&message);
         drop(fiber_runtime::spawn(move || {
             time::sleep(delay);
             if let Some(replica) = net.reach(from, to) {

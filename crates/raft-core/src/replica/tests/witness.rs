@@ -5,11 +5,11 @@ use moon_testkit::effort::few_or_all;
 use super::*;
 use crate::core::{Membership, TransferRefused};
 
-const WITNESS: usize = 2;
+pub(super) const WITNESS: usize = 2;
 const ID: NodeId = NodeId(WITNESS as u64);
 
 /// Gives `body` the cluster and its leader.
-fn simulate_witness(seed: u64, body: impl FnOnce(&mut Cluster, usize) + Send + 'static) {
+pub(super) fn simulate_witness(seed: u64, body: impl FnOnce(&mut Cluster, usize) + Send + 'static) {
     let small = |config: &mut ReplicaConfig| {
         config.snapshot_entries = 50;
         config.core.trailing_entries = 5;
