@@ -94,6 +94,7 @@ impl Shards {
             if added.weight() > former.weight() / 2 {
                 throttle = (2 * throttle).clamp(THROTTLE_PAUSES[0], THROTTLE_PAUSES[1]);
                 capture.set_throttle(throttle);
+                mirror.follow_busy_values();
             }
             former = added;
         }

@@ -4,6 +4,9 @@
 //! one is sent once, and then gets its edits and renames. The mirror applies them to its own copy,
 //! too: only if that differs from the source is the value sent again. A large value gets its
 //! deadline last, or it could expire between two parts.
+//!
+//! A few busy values of some kilobytes would fill each round, however slowly they change. So when
+//! the rounds stop shrinking, such values count as large, too.
 
 use std::collections::BTreeMap;
 
@@ -20,15 +23,26 @@ use kv_values::value::{Collection, Value};
 
 use super::outbox::{Outbox, PART_BYTES};
 
+/// The size above which a busy value counts as large, while fewer than [`MAX_BUSY_VALUES`] do. The
+/// others are sent whole: each large value takes memory here, and may prolong the freeze.
+const BUSY_BYTES: usize = 1 << 10;
+const MAX_BUSY_VALUES: usize = 1024;
+
 pub(super) struct Mirror<'a> {
     pub(super) outbox: Outbox<'a>,
-    /// The values above [`PART_BYTES`], as the target has them, by database and key.
+    /// The large values, as the target has them, by database and key.
     large: BTreeMap<(u8, Bytes), Value>,
+    follows_busy_values: bool,
 }
 
 impl<'a> Mirror<'a> {
     pub(super) fn new(outbox: Outbox<'a>) -> Mirror<'a> {
-        Mirror { outbox, large: BTreeMap::new() }
+        Mirror { outbox, large: BTreeMap::new(), follows_busy_values: false }
+    }
+
+    /// Lets the values above [`BUSY_BYTES`] that change from now on count as large.
+    pub(super) fn follow_busy_values(&mut self) {
+        self.follows_busy_values = true;
     }
 
     /// Makes the changed keys hold what they hold at `pin`.
@@ -100,7 +114,8 @@ impl<'a> Mirror<'a> {
     /// Sends a key whole.
     fn add(&mut self, database: u8, key: Bytes, item: Item) -> Result<(), String> {
         let Item { value, mut deadline } = item;
-        if value.len() > PART_BYTES.get() {
+        let has_room = self.follows_busy_values && self.large.len() < MAX_BUSY_VALUES;
+        if value.len() > PART_BYTES.get() || has_room && value.len() > BUSY_BYTES {
             self.large.insert((database, key.clone()), value.clone());
             deadline = 0;
         }

@@ -92,6 +92,32 @@ fn during(operator: impl Fn() + Sync, client: impl Fn(&dyn Fn() -> bool) + Sync)
 }
 
 #[test]
+fn a_move_ends_although_clients_keep_pushing_to_a_few_lists_of_some_kilobytes() {
+    two_shards("", |cluster, [mut source, mut target]| {
+        let push =
+            |element: &str| String::from_iter((0..6).map(|list| format!("RPUSH {{a}}{list} {element}\n")));
+        for _ in 0..40 {
+            source.call(push(&"x".repeat(1000)).trim_end());
+        }
+        set_apart(cluster, 64 << 10);
+        during(
+            || assert!(timed_move(cluster, "a", 1) < Duration::from_secs(10)),
+            |moves| {
+                let mut client = cluster.leader(0).connect();
+                let mut length = 40;
+                while moves() {
+                    length += 1;
+                    assert_eq!(client.call(push("y").trim_end()).number(), length);
+                    time::sleep(Duration::from_millis(50));
+                }
+            },
+        );
+        let last = "LRANGE {a}5 39 40";
+        assert_eq!(target.call(last).texts(), ["x".repeat(1000).as_str(), "y"]);
+    });
+}
+
+#[test]
 fn a_move_that_does_not_fit_waits_for_room_and_holds_up_no_other() {
     two_shards("max_memory=1MiB", |cluster, [mut source, mut target]| {
         source.call("CONFIG SET maxmemory-policy allkeys-lru");
