@@ -73,6 +73,8 @@ pub(crate) struct Cluster {
     machines: Spin<Vec<Arc<Machine>>>,
     /// The [defects](crate::defects) that last, each with the address of its machine.
     pub(crate) defects: Spin<Vec<(std::net::IpAddr, Defect)>>,
+    /// The longest round trip that a link has had so far.
+    round_trip: Spin<Duration>,
 }
 
 /// Harms one direction of a link.
@@ -86,6 +88,7 @@ impl Cluster {
             layout,
             machines: Spin::default(),
             defects: Spin::default(),
+            round_trip: Spin::default(),
         };
         for shard in 0..cluster.layout.shards {
             for _ in 0..cluster.layout.nodes {
@@ -269,6 +272,16 @@ impl Cluster {
     /// Sets the latency between a machine and all others.
     pub(crate) fn set_latency(&self, machine: &Machine, latency: &RangeInclusive<Duration>) {
         self.links_of(machine, |from, to| network::set_link_latency(&from.host, &to.host, latency.clone()));
+        self.note_round_trip(*latency.end() * 2);
+    }
+
+    /// The longest round trip that a node may have measured so far.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.round_trip.lock(|longest| *longest)
+    }
+
+    pub(crate) fn note_round_trip(&self, round_trip: Duration) {
+        self.round_trip.lock(|longest| *longest = round_trip.max(*longest));
     }
 
     /// Cuts a machine off from all other nodes. Clients still reach it.
@@ -283,7 +296,6 @@ impl Cluster {
 
     /// Heals all links of a machine, apart from the defects that they have from their other ends.
     pub(crate) fn reconnect(&self, machine: &Machine) {
-        machine.set_loses_packets(false);
         self.links_of(machine, |from, to| network::heal(&from.host, &to.host));
         let others = self.defects.lock(|defects| {
             defects.retain(|(address, _)| *address != machine.host.ip());

@@ -4,12 +4,16 @@
 use std::sync::Arc;
 
 use fiber_runtime::sim::{Host, network};
+use raft_core::core::Core;
 
 use crate::cluster::{Cluster, Defect};
 use crate::machine::Machine;
 
 /// The longest packet that a tunnel with a wrong MTU passes.
 const SHORT_PACKET_BYTES: usize = 1400;
+
+/// The shortest packet that a bad cable loses.
+const LONG_PACKET_BYTES: usize = 1000;
 
 /// The packets of a machine that a defect hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,8 +33,16 @@ pub(crate) fn pass_short_packets(cluster: &Cluster, machine: &Machine, direction
 }
 
 pub(crate) fn lose_packets(cluster: &Cluster, machine: &Machine, direction: Direction, percent: u8) {
-    machine.set_loses_packets(percent >= 10);
+    // Retransmissions look like distance.
+    cluster.note_round_trip(Core::MAX_ROUND_TRIP);
     keep(cluster, machine, direction, move |from, to| network::lose_packets(from, to, percent));
+}
+
+/// Heartbeats pass, so they cause no election.
+pub(crate) fn lose_long_packets(cluster: &Cluster, machine: &Machine, direction: Direction, percent: u8) {
+    keep(cluster, machine, direction, move |from, to| {
+        network::lose_long_packets(from, to, percent, LONG_PACKET_BYTES)
+    });
 }
 
 pub(crate) fn narrow(cluster: &Cluster, machine: &Machine, direction: Direction, bytes_per_second: u64) {

@@ -12,7 +12,6 @@ use fiber_runtime::time;
 use kv_protocol::wire::proto::MemberChange;
 use raft_core::sim::Shortage;
 
-use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::defects::{self, DIRECTIONS, Direction};
 use crate::draw::{below, millis, one_in, pause, pick};
@@ -29,7 +28,8 @@ enum Begins {
     AtAnyTime,
     /// In a healthy cluster, and no other fault begins before its end.
     Alone,
-    /// At the leader of a healthy cluster, with no other fault before its end.
+    /// At the leader of a healthy cluster, with no other fault before its end. Other nodes get
+    /// long writes meanwhile, whatever the workloads are, and one of them may be behind.
     AloneOnLeader,
     /// In a healthy cluster, with no other fault before its end. It may hit any member of the
     /// shard.
@@ -43,7 +43,7 @@ pub(crate) struct Fault {
     inject: fn(&Cluster, &Machine),
 }
 
-pub(crate) const FAULTS: [Fault; 28] = [
+pub(crate) const FAULTS: [Fault; 22] = [
     fault("power-loss", |cluster, machine| restart(cluster, machine, Machine::crash)),
     fault("kill", |cluster, machine| restart(cluster, machine, Machine::kill)),
     fault("graceful-restart", |cluster, machine| restart(cluster, machine, Machine::stop)),
@@ -53,24 +53,7 @@ pub(crate) const FAULTS: [Fault; 28] = [
     fault("broken-link", break_link),
     fault("resets", reset_connections),
     fault("slow-links", slow_links),
-    fault("short-packets", |cluster, machine| harm_links(cluster, machine, defects::pass_short_packets)),
-    fault("stalled-connections", |cluster, machine| {
-        harm_links(cluster, machine, |cluster, machine, _| defects::stall_connections(cluster, machine));
-    }),
-    fault("lossy-links", |cluster, machine| {
-        let percent = pick(&[5, 30, 60]);
-        harm_links(cluster, machine, |cluster, machine, it| {
-            defects::lose_packets(cluster, machine, it, percent)
-        });
-        // All losses of a packet are drawn when it is sent, and would outlast the fault.
-        cluster.reset_connections(machine);
-    }),
-    fault("narrow-links", |cluster, machine| {
-        let rate = pick(&[200_000, 1_000_000]);
-        harm_links(cluster, machine, |cluster, machine, it| defects::narrow(cluster, machine, it, rate));
-    }),
     fault("slow-disk", slow_disk),
-    fault("throttled-disk", throttle_disk),
     fault("hanging-disk", hang_disk),
     fault("full-disk", fill_disk),
     fault("transfer", transfer),
@@ -80,10 +63,26 @@ pub(crate) const FAULTS: [Fault; 28] = [
     on_shard("failover", fail_leader),
     on_shard("outage", cut_all_power),
     on_shard("return-to-power", depose_and_reinstate),
-    Fault { begins: Begins::AloneOnLeader, ..fault("wrong-mtu", write_through_short_packets) },
     alone("replaced-disk", replace_disk),
     alone("learner", demote),
     alone("removal", replace_member),
+];
+
+/// The faults that the cluster must get around, because they last longer than a pause may take.
+pub(crate) const LASTING_FAULTS: [Fault; 6] = [
+    fault("short-packets", |cluster, machine| harm_links(cluster, machine, defects::pass_short_packets)),
+    fault("stalled-connections", |cluster, machine| {
+        harm_links(cluster, machine, |cluster, machine, _| defects::stall_connections(cluster, machine));
+    }),
+    fault("lossy-links", |cluster, machine| lose(cluster, machine, defects::lose_packets)),
+    fault("bad-cable", |cluster, machine| lose(cluster, machine, defects::lose_long_packets)),
+    fault("narrow-links", |cluster, machine| {
+        let rate = pick(&[10_000, 200_000, 1_000_000]);
+        harm_links(cluster, machine, |cluster, machine, it| defects::narrow(cluster, machine, it, rate));
+        // The time of a packet is fixed when it is sent, and would outlast the fault.
+        cluster.reset_connections(machine);
+    }),
+    fault("throttled-disk", throttle_disk),
 ];
 
 const fn fault(name: &'static str, inject: fn(&Cluster, &Machine)) -> Fault {
@@ -123,7 +122,11 @@ impl Victims {
 /// Injects some kinds of faults, and moves slots meanwhile. Returns when all are repaired.
 pub(crate) fn inject(run: &Run) {
     let cluster = &run.cluster;
-    let mut kinds: Vec<Fault> = (0..2 + below(6)).map(|_| pick(&FAULTS)).collect();
+    let all = [&FAULTS[..], &LASTING_FAULTS[..]].concat();
+    let mut kinds: Vec<Fault> = (0..2 + below(6)).map(|_| pick(&all)).collect();
+    if cluster.layout.witness.is_some() || one_in(3) {
+        kinds.push(Fault { begins: Begins::AloneOnLeader, ..pick(&LASTING_FAULTS) });
+    }
     if cluster.layout.archives {
         kinds.push(fault("archive-outage", cut_archive));
         if one_in(3) {
@@ -141,8 +144,11 @@ pub(crate) fn inject(run: &Run) {
     let has_bursts = one_in(3);
     let strike = |fault: Fault| {
         let shard = below(cluster.layout.shards);
-        let hits_leader = fault.begins == Begins::AloneOnLeader || one_in(3);
-        let leader = if hits_leader { cluster.current_leader(shard) } else { None };
+        let is_on_leader = fault.begins == Begins::AloneOnLeader;
+        if is_on_leader && !one_in(3) {
+            leave_behind(run, shard);
+        }
+        let leader = if is_on_leader || one_in(3) { cluster.current_leader(shard) } else { None };
         let machine = leader.unwrap_or_else(|| pick(&cluster.members(shard)));
         if run.victims.repaired(&machine) == Duration::MAX {
             return;
@@ -150,14 +156,16 @@ pub(crate) fn inject(run: &Run) {
         let hits_shard = fault.begins == Begins::AloneOnShard;
         let victims = if hits_shard { cluster.members(shard) } else { vec![Arc::clone(&machine)] };
         run.victims.set_repaired(&victims, Duration::MAX);
-        concurrently(1 + usize::from(has_bursts), |part| {
-            if part > 0 {
-                return traffic::burst(cluster, &machine);
+        let lasts = || run.victims.repaired(&machine) == Duration::MAX;
+        concurrently(1 + usize::from(has_bursts || is_on_leader), |part| match part {
+            0 => {
+                tracing::info!(%machine, "fault {}", fault.name);
+                (fault.inject)(cluster, &machine);
+                tracing::info!(%machine, fault = fault.name, "repaired");
+                run.victims.set_repaired(&victims, trace::now());
             }
-            tracing::info!(%machine, "fault {}", fault.name);
-            (fault.inject)(cluster, &machine);
-            tracing::info!(%machine, fault = fault.name, "repaired");
-            run.victims.set_repaired(&victims, trace::now());
+            _ if is_on_leader => traffic::write_long_values(cluster, &machine, lasts),
+            _ => traffic::burst(cluster, &machine),
         });
     };
     let moves_slots = cluster.layout.shards > 1 && !one_in(4);
@@ -181,6 +189,26 @@ pub(crate) fn inject(run: &Run) {
             }
         }
     });
+}
+
+/// Lets a data follower miss some writes. Returns when it has just begun to catch up.
+fn leave_behind(run: &Run, shard: usize) {
+    let cluster = &run.cluster;
+    let (leader, follower) = (cluster.leader(shard), pick(&cluster.followers(shard)));
+    tracing::info!(%follower, "a node falls behind before a lasting fault");
+    run.victims.during(&follower, || {
+        let restarts = one_in(2);
+        if restarts {
+            follower.kill()
+        } else {
+            cluster.isolate(&follower)
+        }
+        let end = trace::now() + millis(1000..3000);
+        traffic::write_at(&leader, 40_000, 50..200, || trace::now() < end);
+        cluster.reset_connections(&follower);
+        if restarts { cluster.boot(&follower) } else { cluster.reconnect(&follower) }
+    });
+    pause(pick(&[0..1, 0..300]));
 }
 
 /// Lets a fault last: less than an election, less than a lease, or longer than all timeouts.
@@ -275,20 +303,11 @@ fn harm_links(cluster: &Cluster, machine: &Machine, harm: impl FnOnce(&Cluster, 
     cluster.reconnect(machine);
 }
 
-/// Lets the links pass only short packets for longer than a pause may take. Meanwhile another node
-/// gets writes that need long ones, whatever the workloads are.
-fn write_through_short_packets(cluster: &Cluster, machine: &Machine) {
-    defects::pass_short_packets(cluster, machine, pick(&DIRECTIONS));
-    let mut others = cluster.data_members(machine.shard);
-    others.retain(|other| other.id != machine.id);
-    let request = format!("PUBLISH long {}", "x".repeat(2000));
-    let end = trace::now() + millis(12_000..16_000);
-    while trace::now() < end {
-        let mut client = Client::connect(&pick(&others));
-        client.iter_mut().for_each(|client| client.send(&request));
-        pause(200..600);
-    }
-    cluster.reconnect(machine);
+fn lose(cluster: &Cluster, machine: &Machine, defect: fn(&Cluster, &Machine, Direction, u8)) {
+    let percent = pick(&[5, 30, 60]);
+    harm_links(cluster, machine, |cluster, machine, direction| defect(cluster, machine, direction, percent));
+    // All losses of a packet are drawn when it is sent, and would outlast the fault.
+    cluster.reset_connections(machine);
 }
 
 fn slow_disk(_: &Cluster, machine: &Machine) {

@@ -30,7 +30,6 @@ pub(crate) struct Machine {
     is_member: Spin<bool>,
     is_witness: Spin<bool>,
     needs_login: Spin<bool>,
-    loses_packets: Spin<bool>,
 }
 
 /// One process of a node. Invariants ask it what has happened to the node of a connection.
@@ -122,7 +121,6 @@ impl Machine {
             is_member: Spin::new(true),
             is_witness: Spin::default(),
             needs_login: Spin::default(),
-            loses_packets: Spin::default(),
         };
         machine.life().die();
         machine.repair_disk();
@@ -230,15 +228,6 @@ impl Machine {
 
     pub(crate) fn set_witness(&self, new: bool) {
         self.is_witness.lock(|is_witness| *is_witness = new);
-    }
-
-    /// Whether its links lose a tenth of the packets or more.
-    pub(crate) fn loses_packets(&self) -> bool {
-        self.loses_packets.lock(|loses| *loses)
-    }
-
-    pub(crate) fn set_loses_packets(&self, new: bool) {
-        self.loses_packets.lock(|loses| *loses = new);
     }
 
     /// Whether its cluster has passwords.

@@ -10,15 +10,11 @@
 //!
 //! A node is *sound* while no fault hits it, and it neither loads nor replays. A node that
 //! drains before a graceful shutdown serves, and must not be ready.
-//!
-//! Lost packets can make a link narrow, and a leader stays behind narrow links. So while the leader
-//! loses many packets, each of its commits ends a pause.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kv_protocol::command::Role;
 
 use crate::client::{Client, Silence};
 use crate::draw::one_in;
@@ -74,10 +70,6 @@ struct Probe<'a> {
     client: Client,
     awaits_reply: bool,
     answered: Duration,
-    /// The commit index at the last look, if the leader lost packets then.
-    slow_commit: Option<u64>,
-    /// When such a leader has last committed.
-    slowly_committed: Duration,
     /// It subscribes to the client's messages while the node is not ready.
     subscriber: Option<Client>,
     /// When the newest message that it has got was sent.
@@ -98,8 +90,6 @@ impl<'a> Probe<'a> {
             client,
             awaits_reply: false,
             answered: trace::now(),
-            slow_commit: None,
-            slowly_committed: Duration::ZERO,
             subscriber: None,
             heard: None,
             verdict: (String::new(), if asks_for_verdicts { Duration::ZERO } else { Duration::MAX }),
@@ -177,17 +167,11 @@ impl<'a> Probe<'a> {
         self.run.victims.repaired(machine).max(pace::loads_until(machine))
     }
 
-    fn check_pause(&mut self, readiness: &Result<(), String>) {
+    fn check_pause(&self, readiness: &Result<(), String>) {
         let members = self.run.cluster.members(self.machine.shard);
-        let lossy = members.iter().filter(|it| it.loses_packets()).filter_map(|it| it.status());
-        let commit = lossy.filter(|it| it.role == Role::Leader).map(|it| it.commit_index).max();
-        if std::mem::replace(&mut self.slow_commit, commit).is_some_and(|before| commit > Some(before)) {
-            self.slowly_committed = trace::now();
-        }
         let mut moments = Vec::from_iter(members.iter().map(|member| self.sound_since(member)));
         moments.sort_unstable();
-        let served = self.answered.max(self.slowly_committed);
-        let since = served.max(self.sound_since(&self.machine)).max(moments[members.len() / 2]);
+        let since = self.answered.max(self.sound_since(&self.machine)).max(moments[members.len() / 2]);
         assert!(
             trace::now().saturating_sub(since) <= LIMIT,
             "a pause: {} and a majority are sound, but it has answered no write since {since:?}: {readiness:?}",

@@ -27,8 +27,13 @@ pub(crate) const TAGS: [&str; 4] = ["{a}", "{b}", "{c}", "{d}"];
 /// How long clients go on when the cluster is healthy again.
 const CALM_TIME: Duration = Duration::from_secs(2);
 
-/// What a node may take beyond `request_timeout_ms`: 24 round trips, which are at most 9.6 s.
-const SLACK: Duration = Duration::from_secs(10);
+/// What a reply may take beyond `request_timeout_ms`: 24 round trips for the deadline, and 500 ms
+/// and two more for a forwarded write. The rest of the second is for the timers of a node.
+const SLACK: Duration = Duration::from_secs(1);
+const SLACK_ROUND_TRIPS: u32 = 26;
+
+/// Timeouts follow round trips of up to 400 ms.
+const LONGEST_SLACK: Duration = Duration::from_secs(10);
 
 /// The period, in seeds, with which each workload of migration runs if the cluster has one shard.
 /// Two other seeds of a period have passwords.
@@ -73,7 +78,7 @@ impl Run {
 
     /// The deadline of a request, as the manual states it.
     pub(crate) fn longest_request(&self) -> Duration {
-        self.request_timeout + SLACK
+        self.request_timeout + LONGEST_SLACK.min(SLACK + self.cluster.round_trip() * SLACK_ROUND_TRIPS)
     }
 
     /// Whether sessions send nothing now.

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use moon_testkit::effort::few_or_all;
 
 use crate::disasters;
-use crate::faults::FAULTS;
+use crate::faults::{FAULTS, LASTING_FAULTS};
 use crate::run::{run, run_libraries};
 use crate::simulate::simulate;
 use crate::trace::{self, Trace};
@@ -84,6 +84,8 @@ const RARE_PATHS: &[&str] = &[
     "a silence begins",
     "this node is stalled",
     "a leader steps down: its large messages reach no majority",
+    "a leader with slow links gives way",
+    "a node falls behind before a lasting fault",
     "a leader with a slow disk transfers the leadership",
     "transferring the leadership to a member of higher priority",
     "workload logins",
@@ -130,7 +132,7 @@ fn variable(name: &str) -> Option<u64> {
 
 #[test]
 fn no_seed_violates_an_invariant() {
-    let faults = FAULTS.iter().map(|fault| format!("fault {}", fault.name));
+    let faults = FAULTS.iter().chain(&LASTING_FAULTS).map(|fault| format!("fault {}", fault.name));
     let workloads = WORKLOADS.iter().map(|(name, _)| format!("workload {name}"));
     search(run, faults.chain(workloads).chain(RARE_PATHS.iter().map(ToString::to_string)));
 }

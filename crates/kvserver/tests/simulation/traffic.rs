@@ -1,5 +1,6 @@
 //! Uneven traffic: bursts beside faults, and long silences.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use crate::cluster::Cluster;
 use crate::draw::{below, millis, pause, pick};
 use crate::machine::Machine;
 use crate::run::Run;
+use crate::simulate::concurrently;
 use crate::trace;
 
 /// The time after which a run only waits for loads, and its clients are silent for most of the
@@ -38,6 +40,26 @@ pub(crate) fn burst(cluster: &Cluster, victim: &Arc<Machine>) {
         if !client.receive(Duration::from_secs(2)).is_ok_and(|reply| reply.error_code().is_none()) {
             break;
         }
+    }
+}
+
+/// Lets clients of the nodes beside `victim` send writes that need long packets, while `goes_on`.
+pub(crate) fn write_long_values(cluster: &Cluster, victim: &Machine, goes_on: impl Fn() -> bool + Sync) {
+    let mut others = cluster.data_members(victim.shard);
+    others.retain(|other| other.id != victim.id);
+    let (clients, bytes) = pick(&[(2, 2000), (6, 20_000)]);
+    concurrently(clients, |_| write_at(&pick(&others), bytes, 500..1500, &goes_on));
+}
+
+/// Sends messages of `bytes` that nobody gets, each after the reply to the last and a pause.
+pub(crate) fn write_at(node: &Arc<Machine>, bytes: usize, pause_ms: Range<u64>, goes_on: impl Fn() -> bool) {
+    let request = format!("PUBLISH long {}", "x".repeat(bytes));
+    while goes_on() {
+        if let Some(mut client) = Client::connect(node) {
+            client.send(&request);
+            drop(client.receive(Duration::from_secs(5)));
+        }
+        pause(pause_ms.clone());
     }
 }
 

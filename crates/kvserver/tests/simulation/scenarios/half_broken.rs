@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::sim::network;
+use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 
 use super::scenario;
@@ -155,11 +156,74 @@ fn heavy_loss_at_the_leader_pauses_writes_for_less_than_the_bound() {
     }
 }
 
+/// As [`longest_pause`] at `probed`, while 16 clients write values of 50 kB at `loaded`.
+fn longest_pause_under_load(probed: &Arc<Machine>, loaded: &Arc<Machine>, time: Duration) -> Duration {
+    let (end, longest) = (time::now() + time, Spin::default());
+    let request = format!("PUBLISH page {}", "x".repeat(50_000));
+    concurrently(17, |part| {
+        if part == 0 {
+            let pause = longest_pause(probed, time);
+            return longest.lock(|longest| *longest = pause);
+        }
+        let mut client = loaded.connect();
+        while time::now() < end {
+            client.call(&request);
+            time::sleep(4 * SECOND);
+        }
+    });
+    longest.lock(|longest| *longest)
+}
+
 #[test]
-fn a_value_that_takes_half_a_minute_on_a_narrow_link_causes_no_election() {
+fn a_leader_whose_lossy_or_narrow_links_keep_writes_waiting_gives_way() {
+    type Harm = fn(&Cluster, &Machine);
+    let harms: [(&str, Harm); 2] = [
+        ("loss", |cluster, leader| defects::lose_long_packets(cluster, leader, Direction::Out, 30)),
+        ("narrow", |cluster, leader| defects::narrow(cluster, leader, Direction::Out, 20_000)),
+    ];
+    for (name, harm) in harms {
+        with_preferred_leader(|cluster, leader, other| {
+            harm(cluster, leader);
+            let pause = longest_pause_under_load(other, &cluster.members(0)[2], 12 * SECOND);
+            println!("{name} under load: {pause:?}");
+            assert!(pause < BOUND, "{name}: {pause:?}");
+            assert_ne!(cluster.leader(0).id, leader.id, "{name}");
+            let before = term(cluster);
+            assert!(longest_pause(other, 2 * BOUND) < SECOND, "{name}");
+            assert_eq!(term(cluster), before, "{name}");
+            assert!(leader.status().unwrap().note.contains("so this node does not lead"), "{name}");
+        });
+    }
+}
+
+#[test]
+fn a_data_node_that_is_behind_and_a_witness_take_over_from_a_leader_behind_a_wrong_mtu() {
+    for direction in DIRECTIONS {
+        scenario(Layout { witness: Some(2), ..Layout::default() }, |cluster| {
+            let (leader, other) = (cluster.leader(0), cluster.followers(0).remove(0));
+            other.kill();
+            let mut client = leader.connect();
+            for key in 0..10 {
+                assert_eq!(client.call(&format!("SET {key} {}", "x".repeat(20_000))).text(), "OK");
+            }
+            // The catch-up takes 2 s.
+            defects::narrow(cluster, &other, Direction::In, 100_000);
+            cluster.boot(&other);
+            time::sleep(SECOND / 2);
+            defects::pass_short_packets(cluster, &leader, direction);
+            let pause = longest_pause(&other, 14 * SECOND);
+            println!("short packets, {direction:?}, beside a node that is behind: {pause:?}");
+            assert!(pause < BOUND + 2 * SECOND, "{direction:?}: {pause:?}");
+            assert_eq!(cluster.leader(0).id, other.id, "{direction:?}");
+        });
+    }
+}
+
+#[test]
+fn a_value_that_takes_half_a_minute_on_all_links_causes_no_election() {
     with_preferred_leader(|cluster, leader, other| {
         let before = term(cluster);
-        defects::narrow(cluster, leader, Direction::Both, 20_000);
+        cluster.members(0).iter().for_each(|node| defects::narrow(cluster, node, Direction::Out, 20_000));
         let value = String::from_iter((0..40_000).map(|_| format!("{:016x}", fiber_runtime::random())));
         let (began, last) = (time::now(), leader.status().unwrap().last_log_index);
         let mut client = leader.connect();
