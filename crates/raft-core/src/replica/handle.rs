@@ -460,8 +460,8 @@ impl<S: StateMachine> Replica<S> {
         self.send(ReplicaEvent::Transfer(to));
     }
 
-    /// Transfers the leadership to `to` and waits until it leads. While `to` catches up, for at most
-    /// 5 s, proposals are refused.
+    /// Transfers the leadership to `to` and waits until it leads. While `to` catches up, for at
+    /// most 5 s, proposals are refused.
     ///
     /// # Errors
     /// The reason why `to` does not lead, as far as it is known at `deadline`.

@@ -46,7 +46,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::core::effect::Effect;
-use crate::core::message::{AppendEntries, AppendRejection, AppendResponse, Body, Message};
+use crate::core::message::{
+    AppendEntries, AppendRejection, AppendResponse, Body, HeartbeatResponse, Message,
+};
 use crate::core::progress::{Progress, QUESTIONS, ReplicationState};
 use crate::core::quorum::VoteResult;
 use crate::core::random::Random;
@@ -417,7 +419,16 @@ impl Core {
     pub(super) fn step_down_until_trials_pass(&mut self) {
         self.links.links.values_mut().for_each(|link| link.has_passed = false);
         self.links.have_failed = true;
-        self.become_follower(self.term, None);
+        self.end_term();
+    }
+
+    /// Steps down, and moves the voters to the next term. Appends may go on arriving for long, and
+    /// each would postpone their election.
+    pub(super) fn end_term(&mut self) {
+        self.become_follower(self.term + 1, None);
+        for voter in Vec::from_iter(self.links.links.keys().copied()) {
+            self.send(voter, Body::HeartbeatResponse(HeartbeatResponse { read_token: 0 }));
+        }
     }
 
     /// As a leader: whether it hears a voter that has not reported a stall.

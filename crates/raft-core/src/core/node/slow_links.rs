@@ -4,8 +4,8 @@
 //! So it takes as long as a write waits for the network, whatever the cause is. A link is *slow*
 //! while its trials take [`SLOW`] and two round trips.
 //!
-//! A leader cannot tell its own narrow link from an overload of all links. So it lets the voters
-//! try theirs:
+//! A leader cannot distinguish its own narrow link from an overload of all links. So it lets the
+//! voters try theirs:
 //!
 //! ```text
 //!   leader   no majority without slow links ──► asks with each heartbeat ───────► gives way
@@ -128,7 +128,7 @@ impl Speed {
 }
 
 impl Timing {
-    /// Follows what the leader knows about the voter. A chunk of a snapshot counts as `chunk_bytes`.
+    /// Follows what the leader knows about the voter. A snapshot counts as `chunk_bytes`.
     pub(super) fn follow(&mut self, progress: &Progress, chunk_bytes: u64) {
         let is_chunked = progress.state == ReplicationState::Snapshot;
         self.in_flight = if is_chunked { chunk_bytes } else { progress.inflight_bytes() };
@@ -177,7 +177,7 @@ impl Timing {
         self.current.is_some()
     }
 
-    /// Whether `goal` is so much easier than the last trial that no pause should delay the next.
+    /// Whether `goal` asks for less than half the bytes of the last trial, which ends the pause.
     pub(super) fn is_eased_by(&self, goal: Goal) -> bool {
         self.current.is_none() && self.passes == 0 && goal.bytes * 2 < self.goal_bytes
     }
@@ -269,14 +269,18 @@ impl Core {
         let timeout = self.trial_timeout();
         let is_slow = !self.reaches_majority_within(0);
         let overdue = &mut self.links.speed.overdue;
-        *overdue = if is_slow { (*overdue + 1).min(2 * timeout) } else { overdue.saturating_sub(1) };
+        *overdue = if is_slow {
+            overdue.saturating_add(1).min(timeout.saturating_mul(2))
+        } else {
+            overdue.saturating_sub(1)
+        };
         let is_due = is_slow && *overdue >= timeout;
         if !matches!(self.role, RoleState::Leader(_)) || self.transferring().is_some() {
             return;
         }
         if self.links.speed.rests() {
             // The transfer has failed.
-            return self.become_follower(self.term, None);
+            return self.end_term();
         }
         if !is_due || !self.has_offer() || !self.others_can_elect() {
             return;

@@ -278,7 +278,7 @@ impl Core {
         }
     }
 
-    /// Tells a stalled peer that this leader cannot serve, and has no other successor.
+    /// Reports to a stalled peer that this leader cannot serve, and has no other successor.
     pub(super) fn end_rest_of(&mut self, peer: NodeId) {
         self.send(peer, Body::Heartbeat(Heartbeat { commit_index: 0, read_token: QUESTION }));
     }

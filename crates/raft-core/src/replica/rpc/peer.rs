@@ -94,10 +94,17 @@ impl Peer {
         samples: &mut Samples,
     ) -> Probe {
         let ask = |channel| ask_protocol(channel, cluster, from, self.id, options.clone());
+        let was_connected = self.is_connected();
         let began = time::now();
         let answer = ask(&self.control);
         if !matches!(answer, Err(NoProtocol::Silent(_))) {
-            let shortest = samples.add(time::now().saturating_duration_since(began));
+            let answered = time::now();
+            let mut sample = answered.saturating_duration_since(began);
+            // The time to connect is no distance.
+            if !was_connected && answer.is_ok() && ask(&self.control).is_ok() {
+                sample = time::now().saturating_duration_since(answered);
+            }
+            let shortest = samples.add(sample);
             self.round_trip.store((shortest.as_nanos() as u64).max(1), Ordering::Relaxed);
         }
         match answer {

@@ -136,7 +136,7 @@ struct Net {
     loss: Spin<u64>,
     /// For some links, by sender and receiver: the largest append that passes.
     append_limits: Spin<BTreeMap<(NodeId, NodeId), usize>>,
-    /// For some senders: the bytes of appends that leave in a second, and when the last one has left.
+    /// For some senders: the bytes of appends that leave in a second, and when the link is free.
     rates: Spin<BTreeMap<NodeId, (u64, Instant)>>,
     /// For some receivers: how often they have reported that bytes arrive.
     progress: Spin<BTreeMap<NodeId, u64>>,

@@ -43,13 +43,15 @@ fn links(cluster: &Cluster, node: usize) -> String {
 #[test]
 fn a_leader_behind_a_narrow_link_gives_way_and_returns_only_after_the_repair() {
     // Writes wait for about a second, or for longer than their deadline.
-    for (nodes, bytes) in [(3, 24_000), (3, 200_000), (5, 12_000)] {
+    // The short appends of many clients go on arriving after the leader has stepped down.
+    for (nodes, clients, bytes) in [(3, 4, 24_000), (3, 4, 200_000), (3, 100, 5000), (5, 4, 12_000)] {
         Sim::new(1).run(move || {
             let cluster = Cluster::with(1, nodes, nodes, plain);
             prefer(&cluster, 0);
             narrow(&cluster, &[0], NARROW);
-            assert!(load(&cluster, 4, bytes, BOUND) < BOUND);
-            assert_ne!(cluster.leader(), 0, "{nodes} nodes, {bytes} bytes");
+            assert!(load(&cluster, clients, bytes, BOUND) < BOUND);
+            let leads = |node| cluster.replica(node).status().role == Role::Leader;
+            assert!((1..nodes).any(leads), "{nodes} nodes, {bytes} bytes");
             let before = term(&cluster);
             load(&cluster, 1, 8, 4 * BOUND);
             assert_eq!(term(&cluster), before);
@@ -70,11 +72,17 @@ fn a_leader_stays_and_names_its_links_if_those_of_the_others_are_as_narrow() {
             prefer(&cluster, 0);
             let before = term(&cluster);
             narrow(&cluster, &[0, 1, 2], rate);
+            let leader = cluster.replica(0).clone();
+            let observer = fiber_runtime::spawn(move || {
+                time::sleep(2 * BOUND);
+                leader.failures()
+            });
             load(&cluster, 4, bytes, 3 * BOUND);
             assert_eq!(term(&cluster), before, "{rate} bytes a second, values of {bytes}");
-            let failure = links(&cluster, 0);
+            let failures = observer.join().unwrap();
+            let failure = failures.links.unwrap_or_default();
             assert!(failure.starts_with("writes wait for the slow links to node "), "{bytes}: {failure}");
-            assert!(!cluster.replica(0).failures().slow_links.is_empty());
+            assert!(!failures.slow_links.is_empty());
             narrow(&cluster, &[], 0);
             cluster.wait("the end of the failure", |cluster| links(cluster, 0).is_empty().then_some(()));
             cluster.end();
