@@ -46,6 +46,8 @@ pub(crate) fn lose_long_packets(cluster: &Cluster, machine: &Machine, direction:
 }
 
 pub(crate) fn narrow(cluster: &Cluster, machine: &Machine, direction: Direction, bytes_per_second: u64) {
+    // Queues look like distance.
+    cluster.note_round_trip(Core::MAX_ROUND_TRIP);
     keep(cluster, machine, direction, move |from, to| network::limit_rate(from, to, bytes_per_second));
 }
 
