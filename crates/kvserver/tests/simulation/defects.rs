@@ -40,6 +40,8 @@ pub(crate) fn lose_packets(cluster: &Cluster, machine: &Machine, direction: Dire
 
 /// Heartbeats pass, so they cause no election.
 pub(crate) fn lose_long_packets(cluster: &Cluster, machine: &Machine, direction: Direction, percent: u8) {
+    // A long request or reply takes as long as on a far link.
+    cluster.note_round_trip(Core::MAX_ROUND_TRIP);
     keep(cluster, machine, direction, move |from, to| {
         network::lose_long_packets(from, to, percent, LONG_PACKET_BYTES)
     });

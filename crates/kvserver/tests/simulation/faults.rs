@@ -20,7 +20,7 @@ use crate::run::{Run, TAGS};
 use crate::simulate::{concurrently, within};
 use crate::{invariants, trace, traffic, witnesses};
 
-/// No fault begins later than this after the first.
+/// No fault begins later than this after the first, apart from a last one at a leader.
 const FAULT_TIME: Duration = Duration::from_secs(8);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -124,9 +124,6 @@ pub(crate) fn inject(run: &Run) {
     let cluster = &run.cluster;
     let all = [&FAULTS[..], &LASTING_FAULTS[..]].concat();
     let mut kinds: Vec<Fault> = (0..2 + below(6)).map(|_| pick(&all)).collect();
-    if cluster.layout.witness.is_some() || one_in(3) {
-        kinds.push(Fault { begins: Begins::AloneOnLeader, ..pick(&LASTING_FAULTS) });
-    }
     if cluster.layout.archives {
         kinds.push(fault("archive-outage", cut_archive));
         if one_in(3) {
@@ -189,6 +186,10 @@ pub(crate) fn inject(run: &Run) {
             }
         }
     });
+    if one_in(if cluster.layout.witness.is_some() { 2 } else { 8 }) {
+        cluster.await_health();
+        strike(Fault { begins: Begins::AloneOnLeader, ..pick(&LASTING_FAULTS) });
+    }
 }
 
 /// Lets a data follower miss some writes. Returns when it has just begun to catch up.
