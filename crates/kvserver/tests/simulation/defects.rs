@@ -33,23 +33,17 @@ pub(crate) fn pass_short_packets(cluster: &Cluster, machine: &Machine, direction
 }
 
 pub(crate) fn lose_packets(cluster: &Cluster, machine: &Machine, direction: Direction, percent: u8) {
-    // Retransmissions look like distance.
-    cluster.note_round_trip(Core::MAX_ROUND_TRIP);
     keep(cluster, machine, direction, move |from, to| network::lose_packets(from, to, percent));
 }
 
 /// Heartbeats pass, so they cause no election.
 pub(crate) fn lose_long_packets(cluster: &Cluster, machine: &Machine, direction: Direction, percent: u8) {
-    // A long request or reply takes as long as on a far link.
-    cluster.note_round_trip(Core::MAX_ROUND_TRIP);
     keep(cluster, machine, direction, move |from, to| {
         network::lose_long_packets(from, to, percent, LONG_PACKET_BYTES)
     });
 }
 
 pub(crate) fn narrow(cluster: &Cluster, machine: &Machine, direction: Direction, bytes_per_second: u64) {
-    // Queues look like distance.
-    cluster.note_round_trip(Core::MAX_ROUND_TRIP);
     keep(cluster, machine, direction, move |from, to| network::limit_rate(from, to, bytes_per_second));
 }
 
@@ -76,6 +70,8 @@ fn keep(
 }
 
 fn visit(cluster: &Cluster, machine: &Machine, direction: Direction, harm: impl Fn(&Host, &Host)) {
+    // Retransmissions and queues look like distance.
+    cluster.note_round_trip(Core::MAX_ROUND_TRIP);
     cluster.links_of(machine, |from, to| {
         let own = if from.host.ip() == machine.host.ip() { Direction::Out } else { Direction::In };
         if direction == own || direction == Direction::Both {
