@@ -136,6 +136,7 @@ impl StatusReporter {
     pub fn vitals_now(&self) -> Vitals {
         let (requests, failed) = self.reported.requests.lock(|counts| *counts);
         let members = self.members.member_entries();
+        let slow_links = self.group.replica.get().map(|replica| replica.failures().slow_links);
         let failures = self.group.failures.lasting();
         let now = time::now();
         Vitals {
@@ -163,7 +164,7 @@ impl StatusReporter {
             drift: self.drift.drift(),
             zones: self.detector.zones(),
             misses_leader: self.detector.misses_leader(),
-            slow_links: Vec::new(),
+            slow_links: slow_links.unwrap_or_default().iter().map(|id| id.0).collect(),
             delays_writes_for_memory: self.group.memory.throttle.holds(Throttled::Clients)
                 && self.reported.memory_waits.lock(|(_, has_waited)| *has_waited),
         }
