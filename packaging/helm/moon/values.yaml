@@ -6,7 +6,7 @@ witness:
   # Makes the third node a witness, which votes and stores the log, but loads no data.
   enabled: false
   resources:
-    requests: {cpu: 50m, memory: 64Mi}
+    requests: {cpu: 50m, memory: 128Mi}
     limits: {memory: 128Mi}
   # Before a data node stops, it waits at most this long for a healthy cluster with an upgraded witness.
   waitSeconds: 120

@@ -112,6 +112,48 @@ fn the_directory_of_the_witness_outlasts_both_data_nodes() {
     assert_all_present(&cluster, WITNESS, &expected);
 }
 
+/// The memory that the manual and the Helm chart give a witness.
+const MEMORY_MIB: u64 = 128;
+
+/// Returns the peak of the witness's memory, without the pages of the program's file.
+fn peak_mib(cluster: &Cluster) -> u64 {
+    let pid = cluster.status(WITNESS).unwrap().number("pid");
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let kib =
+        |name| status.split_once(name).unwrap().1.split_whitespace().next().unwrap().parse::<u64>().unwrap();
+    (kib("VmHWM:") - kib("RssFile:")) >> 10
+}
+
+#[test]
+fn with_the_largest_values_a_witness_follows_starts_and_leads_within_its_memory() {
+    assert!(
+        include_str!("../../../docs/operate/sizing.md").contains(&format!("one core, and {MEMORY_MIB} MiB"))
+    );
+    let chart = include_str!("../../../packaging/helm/moon/values.yaml");
+    assert_eq!(chart.matches(&format!("memory: {MEMORY_MIB}Mi}}")).count(), 2, "its request and its limit");
+
+    let options = Options::nodes(3).set("node2witness", "on").set("request_timeout_ms", 60_000);
+    // The log keeps all values, so that the start and the other data node read them from there.
+    let mut cluster = Cluster::start(&options.set("election_ms", 1000).set("trailing_bytes", "1GiB"));
+    await_voters(&mut cluster);
+    let leader = cluster.wait_for_leader();
+    cluster.kill(1 - leader);
+    let value = "v".repeat(8 << 20);
+    for key in 0..14 {
+        cluster.client(leader).call(&["SET", &key.to_string(), &value]).unwrap();
+    }
+    let following = peak_mib(&cluster);
+    cluster.kill(WITNESS);
+    cluster.kill(leader);
+    cluster.start_node(WITNESS);
+    cluster.start_node(1 - leader);
+    let keys = || cluster.status(1 - leader).map(|status| status.number("keys"));
+    wait_until("the data node to have all keys", TIMEOUT, || keys() == Some(14));
+    let peaks = [following, peak_mib(&cluster)];
+    println!("{peaks:?} MiB");
+    assert!(peaks.iter().all(|peak| *peak <= MEMORY_MIB), "{peaks:?} MiB");
+}
+
 #[test]
 fn clients_never_meet_the_witness_and_the_operator_does() {
     let mut cluster = start();

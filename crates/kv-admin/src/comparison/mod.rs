@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   own hashes ──► ask the others for theirs ──► verdict ──► agrees, unknown   nothing
-//!                                                        ├─► disputed          report
+//!                                                        ├─► disputed          report; only the leader's state is shown
 //!                                                        └─► differs           stop serving ──► repair
 //! ```
 //!
@@ -68,6 +68,11 @@ impl Comparison {
         judge(self.own, &self.votes.values().copied().collect::<Vec<_>>())
     }
 
+    /// Whether `leader` has another hash than this node; `None` if it has reported none.
+    fn contradicts(&self, leader: NodeId) -> Option<bool> {
+        Some((*self.votes.get(&leader)?)? != self.own)
+    }
+
     fn describe_dispute(&self) -> String {
         let hashes = self.votes.iter().map(|(id, hash)| match hash {
             Some(hash) => format!("node {id} has {hash:016x}"),
@@ -114,6 +119,8 @@ impl ConsistencyCheck {
     pub fn compare_states(&self) -> Option<String> {
         self.note_kept();
         let mut disputes = 0;
+        // An agreement before this index says nothing about the last dispute.
+        let mut disputed_index = 0;
         while !self.group.is_stopping() {
             let hashes = self.group.store.newest_hashes();
             self.group.stop.sleep(HEAD_START);
@@ -124,8 +131,9 @@ impl ConsistencyCheck {
             let reason = is_blind.then(|| "too few voters report a hash for the same index".to_owned());
             self.group.failures.set(Job::StateCheck, reason);
             match judged {
-                Some((Verdict::Agrees, comparison)) => {
+                Some((Verdict::Agrees, comparison)) if comparison.index >= disputed_index => {
                     disputes = 0;
+                    replica.distrust_state(false);
                     let dispute = self.check_result.note_agreement(comparison.index);
                     if dispute.is_some() {
                         tracing::info!(
@@ -145,11 +153,15 @@ impl ConsistencyCheck {
                 }
                 Some((Verdict::Disputed, comparison)) => {
                     disputes += 1;
+                    disputed_index = comparison.index;
+                    if let Some(differs) = replica.standing().2.and_then(|id| comparison.contradicts(id)) {
+                        replica.distrust_state(differs);
+                    }
                     let dispute = comparison.describe_dispute();
                     if disputes == DISPUTES {
                         tracing::error!(
                             target: "kvserver::admin::comparison",
-                            "{dispute}. Nothing is changed"
+                            "{dispute}. Clients see only the state of the leader"
                         );
                     }
                     self.check_result.set_dispute((disputes >= DISPUTES).then_some(dispute));

@@ -1,4 +1,4 @@
-//! The files of snapshots that the disk gets back: all but the one that the log names.
+//! The files of snapshots. The disk gets back all but the one that the log names.
 
 use std::path::Path;
 
@@ -9,6 +9,8 @@ use raft_core::wal::Disk as _;
 /// Bytes on the disk, by the kind of file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SnapshotFiles {
+    /// The snapshot that the log names.
+    pub(super) named: u64,
     /// A snapshot that is in progress, and older ones that are not removed yet.
     pub(super) own: u64,
     /// Complete snapshots after the named one. The log names such a one at once, or never.
@@ -25,11 +27,11 @@ impl SnapshotFiles {
         let names = volume.list(&dir).unwrap_or_default();
         // A name begins with the index, in a fixed number of digits.
         let prefix = format!("{named:016x}-");
-        let is_named = |name: &str| name.starts_with(&prefix) && name.ends_with(".snap");
         let mut files = SnapshotFiles::default();
-        for name in names.iter().filter(|name| !is_named(name)) {
+        for name in &names {
             let bytes = || volume.allocated_bytes(&dir.join(name)).unwrap_or(0);
             match name.rsplit('.').next() {
+                Some("snap") if name.starts_with(&prefix) => files.named += bytes(),
                 Some("snap") if *name > prefix => files.newer += bytes(),
                 Some("snap" | "tmp") => files.own += bytes(),
                 Some("part") => files.part += bytes(),
@@ -45,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_named_snapshot_and_foreign_files_are_not_counted() {
+    fn files_are_counted_by_their_kind_and_foreign_ones_are_not() {
         let folder = tempfile::tempdir().unwrap();
         let snapshots = folder.path().join("snapshots");
         std::fs::create_dir(&snapshots).unwrap();
@@ -61,7 +63,8 @@ mod tests {
             let bytes: Vec<u8> = (0..mib << 17).flat_map(|_| fiber_runtime::random().to_le_bytes()).collect();
             std::fs::write(snapshots.join(format!("{index:016x}-1.{kind}")), bytes).unwrap();
         }
-        let SnapshotFiles { own, newer, part } = SnapshotFiles::measure(&Volume::REAL, folder.path(), 10);
-        assert_eq!((own >> 20, newer >> 20, part >> 20), (3, 5, 4));
+        let SnapshotFiles { named, own, newer, part } =
+            SnapshotFiles::measure(&Volume::REAL, folder.path(), 10);
+        assert_eq!((named >> 20, own >> 20, newer >> 20, part >> 20), (16, 3, 5, 4));
     }
 }

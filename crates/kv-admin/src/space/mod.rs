@@ -18,7 +18,7 @@ use kv_node::storage::space::{Space, measure};
 use kv_process::background::Job;
 use kv_process::runtime::spawn_for;
 use kv_store::machine::KvMachine;
-use raft_core::core::Role;
+use raft_core::core::{Index, Role};
 use raft_core::replica::{DiskPressure, Replica};
 
 use crate::dashboard::journal::Journal;
@@ -104,11 +104,12 @@ impl SpaceWatch {
                 // Without an answer the log finds out by itself, and waits.
                 Err(_) => self.end_restraints(replica),
             }
-            let rate = own_rate.into_iter().chain(followers.rate(&status, &self.members)).min();
+            let rate =
+                own_rate.into_iter().chain(followers.rate(&status, replica.members(), &self.members)).min();
             // A full disk refuses what adds data, and removals are what it needs.
             self.group.throttle.set_rate(rate.filter(|_| !self.space.is_full()));
             if self.space.is_full() && time::now() >= history.relieved + RELIEF_PERIOD {
-                self.relieve(replica);
+                self.relieve(replica, &mut history);
                 history.relieved = time::now();
             }
             let is_busy = status.wal_bytes >= history.wal_bytes + BUSY_BYTES;
@@ -145,6 +146,7 @@ impl SpaceWatch {
         })?;
         let now = time::now();
         let used = replica.disk_use();
+        history.named_bytes = files.named;
         history.part.note(Some(files.part), now);
         history.newer.note(Some(files.newer), now);
         history.saved.note(used.saving.map(|(bytes, _)| bytes), now);
@@ -179,8 +181,8 @@ impl SpaceWatch {
     fn leaders_snapshot_bytes(&self, history: &mut History) -> u64 {
         let (bytes, ask_at) = &mut history.leaders_snapshot;
         if time::now() >= *ask_at {
-            let size = self.members.size_at_leader();
-            *bytes = size.map_or(*bytes, |(keys, live_bytes)| forecast::snapshot_bytes_of(keys, live_bytes));
+            let leader = self.members.status_of_leader();
+            *bytes = leader.map_or(*bytes, |it| forecast::snapshot_bytes_of(it.keys, it.live_bytes));
             *ask_at = time::now() + IDLE_PERIOD;
         }
         *bytes
@@ -191,6 +193,7 @@ impl SpaceWatch {
         self.space.note_scarcity(facts.free, needed_bytes(facts.snapshot, facts.total));
         self.look(facts.free, plan.min_free);
         replica.set_disk_pressure(plan.pressure);
+        replica.set_snapshot_room(Some(facts.free + facts.reclaimable));
         replica.hurry_snapshot(plan.hurries_snapshot);
         let is_saving = history.saving.is_some();
         let is_blocked = plan.pressure == DiskPressure::NoSnapshot && !is_saving;
@@ -208,6 +211,7 @@ impl SpaceWatch {
         // A follower whose snapshots do not end must not slow the cluster.
         let awaits_leader = self.group.config.is_witness
             && history.saved.bytes == Some(0)
+            && replica.snapshot_failures().receive.is_none()
             && now < history.saved.since + LEADERS_SAVE_TIME;
         let is_stuck = has_failed || is_saving && history.saved.has_stalled(now) && !awaits_leader;
         self.space.set_asked_rate(plan.asked_rate.filter(|_| !is_stuck));
@@ -219,6 +223,7 @@ impl SpaceWatch {
 
     fn end_restraints(&self, replica: &Replica<KvMachine>) {
         replica.set_disk_pressure(DiskPressure::None);
+        replica.set_snapshot_room(None);
         replica.hurry_snapshot(false);
         replica.pause_catch_up(false);
         self.space.set_asked_rate(None);
@@ -248,13 +253,31 @@ impl SpaceWatch {
     }
 
     /// Removes what can be removed, and lets another node lead if it has room.
-    fn relieve(&self, replica: &Replica<KvMachine>) {
+    fn relieve(&self, replica: &Replica<KvMachine>, history: &mut History) {
         let status = replica.status();
-        let fits = self.space.free_bytes() > self.group.store.summary().live_bytes;
-        if fits && status.applied_index > status.snapshot_index {
+        let free = self.space.free_bytes();
+        let is_useful = if self.group.config.is_witness {
+            let (next, _) = history.leaders_snapshot;
+            let replaced = replica.disk_use().uncovered_bytes + history.named_bytes;
+            free > next && forecast::is_worth_fetching(next, replaced)
+        } else {
+            free > self.group.store.summary().live_bytes
+        };
+        if is_useful && status.applied_index > status.snapshot_index {
             replica.trigger_snapshot();
         }
+        let unwritten = (status.persisted_index < status.last_log_index).then_some(status.persisted_index);
+        let log_waits = unwritten.is_some() && unwritten == history.unwritten_after;
+        history.unwritten_after = unwritten;
         if status.role != Role::Leader {
+            // The node cannot store the entries that have removed data, so its own state stays
+            // large.
+            if log_waits
+                && let Some(leader) = self.members.status_of_leader()
+                && free > forecast::snapshot_bytes_of(leader.keys, leader.live_bytes)
+            {
+                replica.replace_log(leader.applied_index);
+            }
             return;
         }
         let peers = status.peers.iter().map(|peer| peer.id);
@@ -280,6 +303,11 @@ struct History {
     part: Progress,
     /// See [`SnapshotFiles::newer`].
     newer: Progress,
+    /// See [`SnapshotFiles::named`].
+    named_bytes: u64,
+    /// The last durable entry when a full disk was last relieved, if later ones were not written
+    /// yet.
+    unwritten_after: Option<Index>,
     /// Since when files that will be freed take the room of the next snapshot.
     blocked_since: Option<Instant>,
     /// What the log had written at the last check.
@@ -298,6 +326,8 @@ impl History {
             saved: Progress { bytes: None, since: now },
             part: Progress { bytes: None, since: now },
             newer: Progress { bytes: None, since: now },
+            named_bytes: 0,
+            unwritten_after: None,
             blocked_since: None,
             wal_bytes: 0,
             triggered: now,

@@ -19,11 +19,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fiber_rpc::{Caller as _, Request};
 use fiber_runtime::sync::{Spin, channel};
 use fiber_runtime::time;
 use kv_process::runtime::at_once;
-use kv_protocol::command::{Error, Refusal, random};
+use kv_protocol::command::{Error, Origin, Refusal, random};
 use kv_protocol::slots::{self, FIRST_SHARD, Map, SHARD_BIT, ShardId, Slots};
+use kv_protocol::wire::Tagged;
+use kv_protocol::wire::programs::ORIGIN;
 use kv_store::keyspace::{KeyChange, Listing};
 
 pub use cursor::Cursor;
@@ -188,7 +191,8 @@ impl ChangeFeed {
         }
     }
 
-    /// The peer ports of the other nodes of a shard that are up, that of its leader first.
+    /// The peer ports of the other nodes of a shard that are up, that of its leader first. If this
+    /// node does not reach its leader, the member that does comes before them. It may be a witness.
     fn addresses(&self, shard: ShardId, is_own: bool) -> Vec<String> {
         let group = &self.source.group;
         let mut set = match group.store.routes() {
@@ -202,7 +206,11 @@ impl ChangeFeed {
         let is_self = |id| is_own && id == group.id().0;
         set.members.retain(|member| !set.down.contains(&member.id) && !is_self(member.id));
         set.members.sort_by_key(|member| Some(member.id) != set.leader);
-        let addresses = Vec::from_iter(set.members.into_iter().map(|member| member.rpc));
+        let mut addresses = Vec::from_iter(set.members.into_iter().map(|member| member.rpc));
+        if let Some(proxy) = is_own.then(|| self.topology.members.proxy_address()).flatten() {
+            addresses.retain(|address| *address != proxy);
+            addresses.insert(0, proxy);
+        }
         let remembered = addresses.clone();
         drop(self.asked.lock(|asked| asked.insert(shard, remembered)));
         addresses
@@ -210,11 +218,12 @@ impl ChangeFeed {
 
     /// `None` if the node cannot answer now.
     fn call(&self, address: &str, question: &Question) -> Option<(Answer, Listing)> {
-        let channel = self.peers.pooled_channel(address)?;
+        let channel = Tagged::on(self.peers.pooled_channel(address)?, ORIGIN, Some(Origin::default()));
         let group = &self.source.group;
         let waits = matches!(question, Question::Changes(Query { waits: true, .. }));
         let deadline = group.call_deadline(group.leader_timeout() + source::MAX_WAIT * u32::from(waits));
-        source::decode(&channel.call(source::SERVICE, source::READ, slots::encode(question), deadline).ok()?)
+        let request = Request::new(source::SERVICE, source::READ, slots::encode(question), deadline);
+        source::decode(&channel.unary(request).ok()?.payload)
     }
 }
 

@@ -118,6 +118,8 @@ impl ReadBarrier {
         let status = replica.status();
         if status.role == Role::Leader {
             self.group.confirm(deadline, ReadMode::Configured)?;
+        } else if replica.is_distrusted() {
+            return Err(Error::NotExecuted { reason: Refusal::NotLeader, leader: status.leader });
         } else {
             let leader = self.members.leader_now(status.leader).ok_or(Error::refused(Refusal::NoLeader))?;
             self.catch_up_with(leader, deadline)?;

@@ -14,10 +14,12 @@ use kv_protocol::command::{
 use kv_protocol::table;
 use kv_protocol::wire::Tagged;
 use kv_protocol::wire::programs::{ORIGIN, RunError};
+use kv_protocol::wire::proto::ExecuteRequest;
 use kv_protocol::wire::requests::{self, Options};
 use kv_store::redis::blocking::{GIVE_BACK, PRESENCE};
 use kv_store::redis::{self, CrossSlotEffect, Needs};
 use kv_values::budget::Budget;
+use prost::Message as _;
 
 use super::decision::{Retry, errors_after_loss, needs_other_leader};
 use super::forwarder::{LeaderCall, LeaderRequest};
@@ -364,6 +366,12 @@ impl<T: Routed> LeaderRequest for ForwardedBatch<'_, T> {
         answers.extend(errors_after_loss(&self.suspects(call, lost), &unreachable).into_iter().map(Err));
         Some(answers)
     }
+}
+
+/// Whether the encoded `request` of a call is a batch that its receiver must not send on.
+pub fn must_lead(service: &str, request: &Bytes) -> bool {
+    matches!(service, "moon.kv.Kv" | "moon.kv.KvStream" | "moon.kv.KvProgram")
+        && ExecuteRequest::decode(request.clone()).is_ok_and(|request| request.no_forward)
 }
 
 /// The answers to a batch that has failed as a whole. A read without a script is never in doubt: it

@@ -216,6 +216,10 @@ impl StatusReporter {
         if let Some(outside) = self.members.outside() {
             return Err(outside);
         }
+        if replica.is_distrusted() {
+            let reason = "its state differs from the leader's, so it forwards all reads and never campaigns; a restart ends that";
+            return Err(reason.to_owned());
+        }
         if let Some(leader) = self.detector.hindered_leader() {
             return Err(format!("the leader, node {leader}, is loading or stalled"));
         }

@@ -28,6 +28,12 @@ const RETRY_PERIOD: Duration = Duration::from_secs(6);
 /// The checksum of the snapshot is verified so often.
 const SCRUB_PERIOD: Duration = Duration::from_secs(3600);
 
+/// A witness cannot replace its snapshot once the leader has failed. So it verifies the checksum at
+/// its start, and then after this time or this multiple of the last check's time, whichever is
+/// longer.
+const WITNESS_SCRUB_PERIOD: Duration = Duration::from_secs(4);
+const WITNESS_SCRUB_FACTOR: u32 = 50;
+
 /// Pause between two looks at a snapshot for which a shutdown waits.
 const STOP_PERIOD: Duration = Duration::from_millis(100);
 
@@ -52,15 +58,19 @@ impl StorageCheck {
 
     /// Returns when the node stops.
     fn check_storage(&self) {
-        let mut scrubbed = time::now();
+        let is_witness = self.group.config.is_witness;
+        let mut scrub_at = time::now() + if is_witness { Duration::ZERO } else { SCRUB_PERIOD };
         let mut pause = PERIOD;
         while !self.group.is_stopping() {
             if let Some(replica) = self.group.replica.get() {
-                let is_due = time::now() >= scrubbed + SCRUB_PERIOD;
+                let began = time::now();
+                let is_due = began >= scrub_at;
                 let checked =
                     replica.check_snapshot(if is_due { SnapshotCheck::Whole } else { SnapshotCheck::Ends });
                 if is_due && checked.is_ok() {
-                    scrubbed = time::now();
+                    let took = time::now() - began;
+                    let soon = (took * WITNESS_SCRUB_FACTOR).clamp(WITNESS_SCRUB_PERIOD, SCRUB_PERIOD);
+                    scrub_at = began + if is_witness { soon } else { SCRUB_PERIOD };
                 }
                 self.group.failures.note(Job::SnapshotFile, &checked);
                 self.group.failures.note(Job::LogFiles, &self.check_log(replica));

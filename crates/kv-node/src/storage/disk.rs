@@ -74,6 +74,18 @@ impl NodeFile {
         let is_segment = path.parent().is_some_and(|dir| dir.ends_with("wal"));
         NodeFile { file, disk: disk.clone(), path: path.to_owned(), is_segment }
     }
+
+    /// Fails as a full disk does if this is a file of the log that may not grow to `end`.
+    fn check_room(&self, end: u64) -> io::Result<()> {
+        let space = &self.disk.space;
+        let Some(dir) = self.path.parent().filter(|_| self.is_segment && space.is_rationed()) else {
+            return Ok(());
+        };
+        match end.saturating_sub(self.file.size()?) {
+            bytes @ 1.. if !space.has_room_for_log(dir, bytes) => Err(rustix::io::Errno::NOSPC.into()),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl Disk for NodeDisk {
@@ -97,7 +109,11 @@ impl Disk for NodeDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.noted(to, self.space.volume().rename(from, to))
+        self.noted(to, self.space.volume().rename(from, to))?;
+        if to.extension().is_some_and(|kind| kind == "snap") {
+            self.space.note_snapshot();
+        }
+        Ok(())
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -136,11 +152,12 @@ impl DiskFile for NodeFile {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.disk.noted(&self.path, DiskFile::write_at(&self.file, bytes, offset))
+        let room = self.check_room(offset + bytes.len() as u64);
+        self.disk.noted(&self.path, room.and_then(|()| DiskFile::write_at(&self.file, bytes, offset)))
     }
 
     fn allocate(&self, from: u64, to: u64) -> io::Result<()> {
-        self.disk.noted(&self.path, self.file.allocate(from, to))
+        self.disk.noted(&self.path, self.check_room(to).and_then(|()| self.file.allocate(from, to)))
     }
 
     fn is_reusable(&self) -> bool {

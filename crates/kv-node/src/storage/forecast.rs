@@ -19,7 +19,7 @@
 //!
 //! | the log is limited by | whose log counts |
 //! |---|---|
-//! | the free space, less the rest of the snapshot and a reserve of an eighth of a snapshot and 32 MiB | The leader's and each follower's. A follower does not count if its disk is full or far below the formulas, or if its snapshots fail or hang. |
+//! | the free space, less the rest of the snapshot and a reserve of an eighth of a snapshot and 32 MiB | The leader's, and those of the fastest majority. A follower does not count if its disk is full or far below the formulas, or if its snapshots fail or hang. |
 //! | twice the data and 4 `snapshot_log_bytes` | The leader's. |
 //! | the time of its replay | The leader's. |
 
@@ -197,6 +197,12 @@ pub fn snapshot_bytes(summary: &Summary) -> u64 {
 /// As [`snapshot_bytes`], from the figures in the status of a node.
 pub fn snapshot_bytes_of(keys: u64, live_bytes: u64) -> u64 {
     live_bytes + KEY_BYTES * keys
+}
+
+/// Whether a witness with a full disk should fetch a snapshot of `bytes`, which replaces `replaced`
+/// bytes of its files. The leader saves and sends all data for it, so it must free a fair part.
+pub fn is_worth_fetching(bytes: u64, replaced: u64) -> bool {
+    replaced >= bytes + bytes / 4 + LOG_ROOM.get() as u64 / 32
 }
 
 /// Returns the room that a node keeps for making room: a snapshot and a reserve.

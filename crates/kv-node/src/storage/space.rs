@@ -1,10 +1,10 @@
 //! Room on the disk: a node refuses writes that need more of it while it can still make room.
 //!
 //! ```text
-//!   free space ──► less than a snapshot of the data and some log ──► "full": writes that add data are refused,
-//!                                                                     snapshots remove the log before them
-//!              ──► more than that, and a margin ──────────────────► writes are taken again
-//! ```
+//!   free space ──► less than a snapshot of the data and some log ──► "full": writes that add data
+//! are refused,                                                                     snapshots
+//! remove the log before them              ──► more than that, and a margin ──────────────────►
+//! writes are taken again ```
 //!
 //! [`forecast`](super::forecast) has the rule, which also slows writers before it comes to that.
 //! Reads, and writes that remove data, go on. A leader with a full disk transfers its leadership to
@@ -15,12 +15,15 @@
 //! write, the node removes that file, and counts as full until it can make the file again.
 //!
 //! Only a snapshot makes room. The log reserves space for a batch before it touches durable data,
-//! so it can wait and retry.
+//! so it can wait and retry. It leaves the last quarter of the ballast's room to a snapshot.
 
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
 use raft_core::core::NodeId;
 use raft_core::wal::{self, Disk as _, DiskFile as _};
 
@@ -29,6 +32,9 @@ use super::volume::Volume;
 
 /// Name of the file in the directory of a node that keeps room for removals.
 const BALLAST: &str = "ballast";
+
+/// How long after a snapshot the log may take the last room, to record that snapshot.
+const RECORDING_TIME: Duration = Duration::from_secs(2);
 
 /// The free space of a node's disk at the last check.
 pub struct Space {
@@ -41,6 +47,8 @@ pub struct Space {
     is_refused: AtomicBool,
     /// See [`Space::asked_rate`]; 0 is no limit.
     asked_rate: AtomicU64,
+    /// When the file of a snapshot was last completed.
+    snapshot_at: Spin<Option<Instant>>,
 }
 
 impl Space {
@@ -53,6 +61,7 @@ impl Space {
             is_scarce: AtomicBool::new(false),
             is_refused: AtomicBool::new(false),
             asked_rate: AtomicU64::new(0),
+            snapshot_at: Spin::new(None),
         }
     }
 
@@ -109,6 +118,24 @@ impl Space {
     pub(crate) fn note_refusal(&self, dir: &Path) {
         self.is_refused.store(true, Ordering::Relaxed);
         self.volume.release(&dir.join(BALLAST));
+    }
+
+    pub(super) fn note_snapshot(&self) {
+        let now = time::now();
+        self.snapshot_at.lock(|at| *at = Some(now));
+    }
+
+    /// Whether the log must ask [`Space::has_room_for_log`] before a file grows.
+    pub(super) fn is_rationed(&self) -> bool {
+        (self.is_full() || self.is_refused.load(Ordering::Relaxed))
+            && self.snapshot_at.lock(|at| *at).is_none_or(|at| time::now() >= at + RECORDING_TIME)
+    }
+
+    /// Whether the log in `dir` may grow by `bytes`. If it took the last room, not even the
+    /// snapshot of an empty store could free it. Blocks the thread.
+    pub(super) fn has_room_for_log(&self, dir: &Path, bytes: u64) -> bool {
+        let is_short = |(free, total)| free < bytes + needed_bytes(0, total) / 16;
+        !self.volume.free_and_total(dir).is_ok_and(is_short)
     }
 
     /// Makes the ballast if it is missing, and notes whether there is room for it. Blocks the

@@ -71,7 +71,8 @@ impl NodeHost {
     fn disk(&self) -> Arc<NodeDisk> {
         let settings = &self.config.settings;
         let disk = NodeDisk::new(settings.sync, Arc::clone(&self.space), &self.metrics);
-        Arc::new(disk.with_little_memory((1..=LITTLE_MEMORY_BYTES).contains(&settings.max_memory)))
+        let is_small = (1..=LITTLE_MEMORY_BYTES).contains(&settings.max_memory);
+        Arc::new(disk.with_little_memory(is_small || self.group.config.is_witness))
     }
 
     fn prepare(&self, origin: Origin) -> Result<Prepared<KvMachine, NodeDisk>, ReplicaError> {
@@ -213,6 +214,9 @@ const MAX_ENTRY_BYTES: usize = 64 << 20;
 /// Smaller segments of the log would cost more syncs than they free space.
 const SMALLEST_SEGMENT: Tunable = Tunable::new(4 << 20, &[32 << 10]);
 
+/// A start reads a whole segment into memory.
+const LARGEST_WITNESS_SEGMENT: u64 = 16 << 20;
+
 /// Alignment of the batches of the log.
 const BLOCK_BYTES: Tunable = Tunable::new(4096, &[512]);
 
@@ -235,7 +239,8 @@ pub(crate) fn replica_config(
     replica.snapshot_entries = SNAPSHOT_ENTRIES.get() as u64;
     // Whole segments are removed, so several must fit into what is kept.
     let smallest = SMALLEST_SEGMENT.get() as u64;
-    replica.segment_bytes = (replica.snapshot_log_bytes / 4).clamp(smallest, replica.segment_bytes);
+    let largest = if config.is_witness(id.0) { LARGEST_WITNESS_SEGMENT } else { replica.segment_bytes };
+    replica.segment_bytes = (replica.snapshot_log_bytes / 4).clamp(smallest, largest);
     replica.fill_bytes = smallest / 4;
     replica.block_bytes = BLOCK_BYTES.get() as u32;
     // An older snapshot is of no use without the log after it, which is gone.

@@ -35,6 +35,7 @@ use crate::service::archive::ArchiveService;
 use crate::service::clients::ClientsService;
 use crate::service::gate::Gate;
 use crate::service::login::LoginService;
+use crate::service::relay::Services;
 
 /// Starts everything, in order. Called in a fiber.
 #[cfg(test)]
@@ -154,16 +155,17 @@ fn open_rpc(
     let settings = &node.config.settings;
     let members = Arc::clone(&node.members);
     let gate = Gate::new(Arc::clone(&node.requests.auth), node.group.config.is_witness, &node.metrics);
-    let mut rpc = Server::builder()
+    let server = Server::builder()
         .admission(PeerAdmission {
             gate: gate.clone(),
             is_witness: node.group.config.is_witness,
             budget: Arc::clone(&node.group.store.budget),
         })
         .interceptor(gate)
-        .service(LoginService::new(Arc::clone(&node.requests.auth)))
         .reflection(true)
-        .diagnostics(node.peers.diagnostics().clone())
+        .diagnostics(node.peers.diagnostics().clone());
+    let mut rpc = Services::of(server, &node.services.service.forwarder)
+        .service(LoginService::new(Arc::clone(&node.requests.auth)))
         .service(RaftService::new(replica.clone(), xxh3_64(settings.cluster.as_bytes())))
         .service(proto::KvPeerServer::new(node.services.peer_service.clone()))
         .service(proto::KvMeetingServer::new(node.services.peer_service.clone()))
@@ -188,6 +190,7 @@ fn open_rpc(
         .service(proto::KvOwnersServer::new(node.services.shards_service.clone()))
         .service(proto::KvRelayServer::new(node.services.shards_service.clone()))
         .service(proto::KvShardsServer::new(node.services.shards_service.clone()))
+        .into_server()
         .packed_connections(kv_process::runtime::PACKED_PEER_CONNECTIONS)
         .limits(server_limits(settings, limits))
         .overflow(MEMBER_CONNECTIONS, move |address| members.has_peer_at(address))

@@ -63,8 +63,8 @@ const FOR_USERS: &[(&str, &str, Needs)] = &[
 ];
 
 /// The services that a witness serves, beside `Kv.Status` and those of other crates. It has no keys
-/// and no map of the shards, so it would answer the rest wrongly. It also passes on the requests of
-/// a data node that does not reach the leader.
+/// and no map of the shards, so it would answer the rest wrongly. It [relays](super::relay) them
+/// for a data node that does not reach the leader.
 const AT_WITNESSES: &[&str] = &[
     "KvLogin",
     "KvPeer",
@@ -77,8 +77,16 @@ const AT_WITNESSES: &[&str] = &[
     "KvMembers",
 ];
 
-/// The services through which a data node forwards the batches of its clients.
-const FORWARDING: &[&str] = &["moon.kv.Kv", "moon.kv.KvStream", "moon.kv.KvProgram"];
+fn needs_data(service: &str, method: &str) -> bool {
+    let is_served = |name| AT_WITNESSES.contains(&name) || (name, method) == ("Kv", "Status");
+    service.strip_prefix("moon.kv.").is_some_and(|name| !is_served(name))
+}
+
+/// Whether a witness passes a call on to its leader. The leader takes it for one of the witness, so
+/// that of a user is never passed on.
+pub(super) fn is_relayed(cx: &CallContext, service: &str, method: &str) -> bool {
+    needs_data(service, method) && origin(cx).is_some() && !matches!(identity(cx), Some(Identity::User(_)))
+}
 
 /// `None` if the caller is a clerk.
 pub(super) fn origin(cx: &CallContext) -> Option<Origin> {
@@ -143,9 +151,7 @@ impl Gate {
         let cx = call.context();
         let service = call.service();
         let method = call.method();
-        let needs_data = |name| !AT_WITNESSES.contains(&name) && (name, method) != ("Kv", "Status");
-        let is_relayed = || FORWARDING.contains(&service) && origin(cx).is_some();
-        if self.is_witness && service.strip_prefix("moon.kv.").is_some_and(needs_data) && !is_relayed() {
+        if self.is_witness && needs_data(service, method) && !is_relayed(cx, service, method) {
             return Err(Status::not_executed(Code::Unavailable, kv_protocol::wire::ASK_A_DATA_NODE));
         }
         let claim = match identity(cx) {

@@ -15,6 +15,7 @@ pub(crate) mod clients;
 pub(crate) mod gate;
 pub(crate) mod login;
 pub(crate) mod peers;
+pub(crate) mod relay;
 pub(crate) mod shards;
 
 use std::time::Duration;

@@ -38,6 +38,12 @@ impl Marks {
         self.last().id
     }
 
+    /// The bytes of all entries.
+    #[cfg(feature = "replica")]
+    pub(crate) fn bytes(&self) -> u64 {
+        self.last().end - self.0[0].end
+    }
+
     /// Entries that end a run of one term, in order. The edge is the last of them.
     #[cfg(feature = "replica")]
     pub(crate) fn run_ends(&self) -> impl Iterator<Item = EntryId> + '_ {

@@ -16,7 +16,7 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::sync::channel::{Receiver, RecvTimeoutError, Sender};
 use fiber_runtime::{offload, time};
 
-use crate::core::{EntryId, EntryKind, Index, Membership, NodeId, Run, SnapshotMeta};
+use crate::core::{EntryId, EntryKind, Index, Marks, Membership, NodeId, Run, SnapshotMeta};
 use crate::snapshot::SnapshotStore;
 use crate::wal::{Disk, WalError};
 
@@ -28,7 +28,7 @@ use super::failures::Activity;
 use super::pending::{Admission, Expectation, Readers, Waiting};
 use super::reads::Reply;
 use super::results::{Claim, Results};
-use super::schedule::{Since, Sizes};
+use super::schedule::{Allowance, Since, Sizes};
 use super::shared::Shared;
 use super::snapshots;
 use super::state_machine::{FrozenState, StateMachine};
@@ -51,6 +51,9 @@ pub(super) enum ApplyJob<O> {
     /// The fiber takes a snapshot now. With `is_needed`, it does so even if nothing was applied
     /// since the last snapshot.
     Snapshot { is_needed: bool },
+    /// A peer asks for a snapshot that includes this entry. The fiber takes one if the
+    /// [`Allowance`] permits it.
+    SnapshotForPeer(Index),
     /// A snapshot is saved. The next one may have become due meanwhile.
     Saved,
 }
@@ -138,6 +141,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         }
         let mut gathered = Vec::new();
         let mut upkeep_at = None;
+        let mut allowance = Allowance::default();
         while receive(jobs, &mut gathered, upkeep_at) {
             for job in gathered.drain(..) {
                 if self.shared.is_stopping() {
@@ -164,6 +168,9 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                         self.is_missing.fetch_or(is_needed, Ordering::SeqCst);
                         self.snapshot(&mut machine);
                     }
+                    ApplyJob::SnapshotForPeer(wanted) => {
+                        self.snapshot_for_peer(&mut machine, wanted, &mut allowance)
+                    }
                     ApplyJob::Saved => {
                         if self.shared.is_witness {
                             self.note_fetched();
@@ -185,6 +192,10 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
     }
 
     fn apply_backlog(&mut self, machine: &mut S, backlog: Backlog<D>) -> Result<(), ReplicaError> {
+        if self.shared.is_witness {
+            self.pass_backlog(machine, &backlog.marks);
+            return Ok(());
+        }
         let spans = backlog.read_ahead(self.last.index, &self.shared);
         while !self.shared.is_stopping()
             && let Ok(entries) = spans.recv()
@@ -192,6 +203,19 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
             self.apply(machine, Run::pack(&entries?))?;
         }
         Ok(())
+    }
+
+    /// Lets a witness count its backlog as applied. It needs none of these entries, and reading
+    /// them would take several times the memory of the largest one.
+    fn pass_backlog(&mut self, machine: &mut S, marks: &Marks) {
+        let edge = marks.edge();
+        if edge.index > self.last.index {
+            self.entries_since += edge.index - self.last.index;
+            self.bytes_since += marks.bytes();
+            self.last = edge;
+            self.shared.apply_position.store(edge.index, Ordering::Relaxed);
+            self.show(machine);
+        }
     }
 
     /// # Errors
@@ -363,6 +387,18 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
             && (sizes.is_late(&self.config, since) || self.shared.disk.is_urgent());
         self.is_late.store(is_late, Ordering::Relaxed);
         if sizes.is_due(&self.config, since) || sizes.is_quicker_than_replay(machine.replay_bytes()) {
+            self.snapshot(machine);
+        }
+    }
+
+    fn snapshot_for_peer(&mut self, machine: &mut S, wanted: Index, allowance: &mut Allowance) {
+        let begun = self.last.index - self.entries_since;
+        let is_begun = begun >= wanted && !self.is_missing.load(Ordering::SeqCst);
+        if is_begun || self.shared.is_saving.load(Ordering::SeqCst) {
+            return;
+        }
+        let sizes = self.sizes.lock(|sizes| *sizes);
+        if allowance.permits(sizes, self.shared.wal_written() - self.wal_mark, time::now()) {
             self.snapshot(machine);
         }
     }

@@ -24,6 +24,11 @@ use super::event::ReplicaEvent;
 use super::handle::Replica;
 use super::state_machine::StateMachine;
 
+/// A paused follower drops all entries for [`TRIAL`] in each [`TRIAL_PERIOD`]. If the others commit
+/// them meanwhile, it is not needed, and stays behind.
+const TRIAL: Duration = Duration::from_millis(100);
+const TRIAL_PERIOD: Duration = Duration::from_secs(1);
+
 /// The log and the snapshot in progress at one moment. See [`Replica::disk_use`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -106,11 +111,24 @@ impl<S: StateMachine> Replica<S> {
         self.shared.disk.marks.lock(|marks| marks.is_hurried = is_hurried);
     }
 
-    /// While `is_paused`, this node drops appends whose entries are all committed already, and
-    /// the leader sends them again. It keeps a follower that catches up from filling the room that
-    /// its own snapshot needs. If the majority needs this node meanwhile, later entries wait.
+    /// While `is_paused`, this node takes only the entries that a majority cannot commit without
+    /// it, and the leader sends the others again. It keeps a follower from filling the room that
+    /// its own snapshot needs. If the majority needs it once it is behind, later entries wait.
     pub fn pause_catch_up(&self, is_paused: bool) {
         self.shared.disk.pauses_catch_up.store(is_paused, Ordering::Relaxed);
+    }
+
+    /// Reports the bytes that the disk has for a snapshot of the leader. A larger one is refused
+    /// before any of it is written. With `None`, which is the default, each one is tried.
+    pub fn set_snapshot_room(&self, bytes: Option<u64>) {
+        self.shared.disk.marks.lock(|marks| marks.snapshot_room = bytes);
+    }
+
+    /// Lets a follower whose log waits for room ask its leader for a snapshot that includes the
+    /// entry `index` and the whole log, and so free that log. Call it if the leader's state at
+    /// `index` fits on the disk, and again while the log still waits.
+    pub fn replace_log(&self, index: Index) {
+        let _ = self.events.send(ReplicaEvent::ReplaceLog(index));
     }
 
     /// Removes files that are kept only for followers, soon.
@@ -139,6 +157,10 @@ struct Marks {
     is_postponed: bool,
     /// See [`Replica::hurry_snapshot`].
     is_hurried: bool,
+    /// See [`Replica::set_snapshot_room`].
+    snapshot_room: Option<u64>,
+    /// When the last [`TRIAL`] began.
+    trial: Option<Instant>,
 }
 
 /// The beginning of the snapshot in progress.
@@ -200,16 +222,38 @@ impl DiskState {
         self.marks.lock(|marks| marks.pressure == DiskPressure::None || marks.saving.is_none())
     }
 
-    /// Drops the messages that [`Replica::pause_catch_up`] describes.
+    /// Returns the room for a snapshot of the leader, if that is less than `bytes`.
+    pub(super) fn lacking_room(&self, bytes: u64) -> Option<u64> {
+        self.marks.lock(|marks| marks.snapshot_room).filter(|room| *room < bytes)
+    }
+
+    /// Drops the messages that [`Replica::pause_catch_up`] describes. `last` returns the end of the
+    /// own log.
     #[inline]
-    pub(super) fn drop_paused(&self, messages: &mut Vec<Message>) {
+    pub(super) fn drop_paused(&self, messages: &mut Vec<Message>, last: impl FnOnce() -> Index) {
         if self.pauses_catch_up.load(Ordering::Relaxed) {
-            messages.retain(|message| !is_catch_up(message));
+            let last = last();
+            messages.retain(|message| self.is_needed(message, last));
         }
     }
-}
 
-fn is_catch_up(message: &Message) -> bool {
-    let Body::AppendEntries(append) = &message.body else { return false };
-    append.entries.last().is_some_and(|last| last.id.index <= append.commit_index)
+    #[cold]
+    fn is_needed(&self, message: &Message, last: Index) -> bool {
+        let Body::AppendEntries(append) = &message.body else { return true };
+        if last < append.commit_index {
+            // Even an append without entries gets no answer, because a rejection would make the
+            // leader send its whole window again and again.
+            return false;
+        }
+        let Some(first) = append.entries.first() else { return true };
+        if first.id.index <= append.commit_index {
+            return false;
+        }
+        let now = time::now();
+        let trial = self.marks.lock(|marks| {
+            marks.trial.take_if(|began| now >= *began + TRIAL_PERIOD);
+            *marks.trial.get_or_insert(now)
+        });
+        now >= trial + TRIAL
+    }
 }

@@ -50,6 +50,8 @@ pub(super) enum ReplicaEvent<O> {
     TriggerSnapshot,
     /// The disk needs the room of files that are kept for followers.
     ReleaseFiles(Release),
+    /// See [`Replica::replace_log`](super::Replica::replace_log).
+    ReplaceLog(crate::core::Index),
     /// Transfer the leadership.
     Transfer(NodeId),
     /// Transfer the leadership, for a client that waits for the result.

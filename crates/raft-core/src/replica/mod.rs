@@ -88,6 +88,7 @@ mod appender;
 mod apply;
 mod changes;
 mod disk_use;
+mod distrust;
 mod event;
 mod evicted;
 mod failures;

@@ -14,6 +14,8 @@
 //! A short command may build a large value. So a snapshot is also due by what a replay would
 //! allocate, however short the log is.
 
+use std::time::{Duration, Instant};
+
 use super::config::ReplicaConfig;
 
 /// A small state is saved when the commands take this multiple of its size, even before the limits
@@ -27,6 +29,15 @@ const MIN_LOG_BYTES: u64 = 8 << 20;
 /// [`MIN_REPLAY_BYTES`], which take some seconds.
 const REPLAY_TO_SNAPSHOT: u64 = 16;
 const MIN_REPLAY_BYTES: u64 = 1 << 30;
+
+/// A snapshot for a peer is worth its cost when the log since the last one has this part of its
+/// size.
+const FAIR_SHARE: u64 = 8;
+
+/// After a snapshot for a peer that was not worth its cost, the next such one waits for this time,
+/// and for one more second for each [`REST_BYTES`] of its size.
+const REST: Duration = Duration::from_secs(30);
+const REST_BYTES: u64 = 16 << 20;
 
 /// The sizes of the last two snapshots; 0 for none.
 #[derive(Clone, Copy, Debug)]
@@ -77,6 +88,28 @@ impl Sizes {
             config,
             Since { entries: 0, command_bytes: since.command_bytes * 4, wal_bytes: since.wal_bytes * 2 },
         )
+    }
+}
+
+/// Limits the snapshots that a leader takes because peers ask for them. Whatever a peer asks for,
+/// that work stays in proportion to the writes.
+#[derive(Debug, Default)]
+pub(super) struct Allowance {
+    rests_until: Option<Instant>,
+}
+
+impl Allowance {
+    /// Whether a snapshot may begin `now`, after `wal_bytes` of log since the last one. A peer that
+    /// has lost its snapshot needs one even without new writes.
+    pub(super) fn permits(&mut self, sizes: Sizes, wal_bytes: u64, now: Instant) -> bool {
+        if wal_bytes >= sizes.last / FAIR_SHARE {
+            return true;
+        }
+        let has_rested = self.rests_until.is_none_or(|until| now >= until);
+        if has_rested {
+            self.rests_until = Some(now + REST + Duration::from_secs(sizes.last / REST_BYTES));
+        }
+        has_rested
     }
 }
 

@@ -86,6 +86,8 @@ pub(super) struct Shared {
     /// See [`Replica::decline_leadership`](super::Replica::decline_leadership). Relaxed: it
     /// publishes nothing.
     pub(super) declines: AtomicBool,
+    /// See [`Replica::distrust_state`](super::Replica::distrust_state). Relaxed, as above.
+    pub(super) is_distrusted: AtomicBool,
     /// A snapshot is being frozen or written.
     pub(super) is_saving: AtomicBool,
     /// The bytes that all frozen states have written, or that a witness has received. Relaxed: it
@@ -188,6 +190,7 @@ impl Shared {
             activity: Spin::default(),
             progress,
             declines: AtomicBool::new(false),
+            is_distrusted: AtomicBool::new(false),
             is_saving: AtomicBool::new(false),
             saved_bytes: AtomicU64::new(0),
             disk: DiskState::default(),

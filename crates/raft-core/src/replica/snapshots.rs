@@ -16,7 +16,9 @@ use fiber_runtime::sync::channel::Sender;
 use fiber_runtime::{offload, sim};
 
 use crate::core::{EntryId, Index, Membership, NodeId, SnapshotMeta};
-use crate::snapshot::{ChunkRefusal, SnapshotAck, SnapshotChunk, SnapshotError, SnapshotStore, Spool};
+use crate::snapshot::{
+    CHECKSUM_BYTES, ChunkRefusal, SnapshotAck, SnapshotChunk, SnapshotError, SnapshotStore, Spool,
+};
 use crate::wal::Disk;
 
 use super::error::ReplicaError;
@@ -203,6 +205,15 @@ impl<D: Disk, O: Send + 'static> SnapshotFiles for Receiving<D, O> {
         let (from, term) = (chunk.from, chunk.term);
         let index = chunk.meta.last.index;
         let total = chunk.total;
+        // A transfer begins with the checksum. Later chunks have taken a part of the room already.
+        let is_first = chunk.offset == total.saturating_sub(CHECKSUM_BYTES);
+        if let Some(room) = self.shared.disk.lacking_room(total).filter(|_| is_first) {
+            return self.refuse(
+                from,
+                index,
+                format!("it has {total} bytes, and the disk has room for {room}"),
+            );
+        }
         // A witness that only shortens its log does not load meanwhile.
         let is_fetched = self.shared.is_witness && index <= self.shared.last_entry().index;
         if is_fetched {
@@ -225,15 +236,7 @@ impl<D: Disk, O: Send + 'static> SnapshotFiles for Receiving<D, O> {
                 }
                 ack
             }
-            Err(error) => {
-                tracing::warn!(%error, %from, "cannot store a snapshot");
-                let reason = error.to_string();
-                self.shared.snapshot_failures.lock(|failures| {
-                    failures.receive = Some(reason);
-                    failures.receive_index = index;
-                });
-                SnapshotAck::Refused(ChunkRefusal::Unavailable)
-            }
+            Err(error) => self.refuse(from, index, error.to_string()),
         }
     }
 
@@ -247,6 +250,16 @@ impl<D: Disk, O: Send + 'static> SnapshotFiles for Receiving<D, O> {
 }
 
 impl<D: Disk, O> Receiving<D, O> {
+    /// Reports why the snapshot at `index` cannot be stored.
+    fn refuse(&self, from: NodeId, index: Index, error: String) -> SnapshotAck {
+        tracing::warn!(error, %from, "cannot store a snapshot");
+        self.shared.snapshot_failures.lock(|failures| {
+            failures.receive = Some(error);
+            failures.receive_index = index;
+        });
+        SnapshotAck::Refused(ChunkRefusal::Unavailable)
+    }
+
     /// Returns also the members at the snapshot, if it is complete.
     fn store_chunk(&self, chunk: SnapshotChunk) -> Result<(SnapshotAck, Membership), SnapshotError> {
         let mut guard = self.spool.lock();

@@ -29,6 +29,9 @@ const MAX_STALLED_CHUNKS: u32 = 3;
 /// chunk.
 const RETRY_TICKS: u32 = 20;
 
+/// The most times that [`RETRY_TICKS`] double, once for each failure, while the peer refuses.
+const MAX_DOUBLINGS: u32 = 4;
+
 /// A transfer without answers ends after this many times the timeout of one chunk.
 const MAX_CHUNK_TIMEOUTS: u32 = 3;
 
@@ -85,6 +88,8 @@ struct GaveUp {
     reason: String,
     /// The peer could not be reached, or could not accept more. It keeps the part that it has.
     is_cut_off: bool,
+    /// The peer has answered that it cannot store the snapshot now.
+    is_refused: bool,
     /// The own file of this snapshot is damaged.
     damaged: Option<EntryId>,
 }
@@ -93,13 +98,13 @@ impl GaveUp {
     /// The own file of the snapshot `id` cannot be read.
     fn unreadable(id: EntryId, error: &SnapshotError) -> GaveUp {
         let damaged = error.is_damage().then_some(id);
-        GaveUp { reason: error.to_string(), is_cut_off: false, damaged }
+        GaveUp { reason: error.to_string(), is_cut_off: false, is_refused: false, damaged }
     }
 }
 
 impl<R: Into<String>> From<R> for GaveUp {
     fn from(reason: R) -> GaveUp {
-        GaveUp { reason: reason.into(), is_cut_off: false, damaged: None }
+        GaveUp { reason: reason.into(), is_cut_off: false, is_refused: false, damaged: None }
     }
 }
 
@@ -123,6 +128,8 @@ pub(super) struct Transfer<D: Disk> {
     pub(super) term: Term,
     /// The snapshot that is sent.
     pub(super) snapshot: Option<SnapshotMeta>,
+    /// The transfers to this peer that have failed since the last complete one.
+    pub(super) failures: u32,
 }
 
 impl<D: Disk> Transfer<D> {
@@ -137,13 +144,23 @@ impl<D: Disk> Transfer<D> {
                 self.shared.snapshot_failures.lock(|failures| failures.send.remove(&self.to));
                 TransferEnd { sent: Some(meta), part: None, damaged: None }
             }
-            Err(GaveUp { reason, is_cut_off, damaged }) => {
+            Err(GaveUp { reason, is_cut_off, is_refused, damaged }) => {
                 tracing::warn!(to = %self.to, reason, "gave up sending a snapshot");
                 if !is_cut_off && self.shared.term() == self.term {
                     self.shared.snapshot_failures.lock(|failures| failures.send.insert(self.to, reason));
                 }
-                time::sleep(self.config.tick * RETRY_TICKS);
+                self.rest(if is_refused { 1 << self.failures.min(MAX_DOUBLINGS) } else { 1 });
                 TransferEnd { sent: None, part: self.snapshot.filter(|_| is_cut_off), damaged }
+            }
+        }
+    }
+
+    /// Waits for `periods` times [`RETRY_TICKS`], or for fewer if the term ends.
+    fn rest(&self, periods: u32) {
+        for _ in 0..periods {
+            time::sleep(self.config.tick * RETRY_TICKS);
+            if self.shared.is_stopping() || self.shared.term() != self.term {
+                return;
             }
         }
     }
@@ -192,7 +209,11 @@ impl<D: Disk> Transfer<D> {
                     }
                     // A peer that is about to end, or has just started, keeps its part.
                     let is_cut_off = reason == ChunkRefusal::Unavailable;
-                    return Err(GaveUp { is_cut_off, ..format!("the peer refused it: {reason:?}").into() });
+                    return Err(GaveUp {
+                        is_cut_off,
+                        is_refused: is_cut_off,
+                        ..format!("the peer refused it: {reason:?}").into()
+                    });
                 }
             }
         }

@@ -113,6 +113,11 @@ impl<D: Disk> LogReader<D> {
         self.catalog.hold.lock(|hold| *hold = (index, bytes));
     }
 
+    /// The index of [`LogReader::hold_after`], or the highest one without a second reader.
+    pub(crate) fn held_after(&self) -> Index {
+        self.catalog.hold.lock(|(index, _)| *index)
+    }
+
     /// Returns the size of the spare files, and of the covered segments that are not removed yet.
     pub(crate) fn obsolete_bytes(&self) -> u64 {
         self.catalog.obsolete_bytes.load(Ordering::Relaxed)

@@ -45,6 +45,15 @@ pub(crate) enum Job {
     Compact { meta: SnapshotMeta },
 }
 
+impl Job {
+    fn write(&self) -> Option<&PackedWrite> {
+        match self {
+            Job::Persist { write, .. } => Some(write),
+            Job::Compact { .. } => None,
+        }
+    }
+}
+
 impl From<WalJob> for Job {
     fn from(job: WalJob) -> Job {
         match job {
@@ -211,10 +220,31 @@ impl<D: Disk, J: Into<Job>> Writer<'_, D, J> {
                 return Ok(());
             }
             self.queue.extend(self.gathered.drain(..).map(J::into));
+            self.skip_covered(batch);
             self.compact_early(report)?;
             self.wal.give_up_trailing();
             if self.wal.has_obsolete_files() {
                 self.reclaim(usize::MAX, report)?;
+            }
+        }
+    }
+
+    /// If a queued write installs a snapshot that covers all entries before it, moves the writes up
+    /// to there into the batch, without those entries. A batch is durable as a whole, so the log is
+    /// the same afterwards. It then needs hardly any room, and the snapshot frees the old segments.
+    fn skip_covered(&mut self, batch: &mut Batch) {
+        let installed =
+            |(place, job): (usize, &Job)| Some((place, job.write()?.snapshot.as_ref()?.last.index));
+        let Some((place, index)) = self.queue.iter().enumerate().find_map(installed) else { return };
+        let earlier = batch.writes.iter().chain(self.queue.iter().take(place).filter_map(Job::write));
+        if earlier.flat_map(|write| write.runs.last()).any(|run| run.last().index > index) {
+            return;
+        }
+        for job in self.queue.drain(..=place) {
+            // The compaction for this snapshot follows, and does the work of earlier ones.
+            if let Job::Persist { ticket, write, must_sync } = job {
+                batch.writes.iter_mut().for_each(|earlier| earlier.runs.clear());
+                batch.push(ticket, write, must_sync);
             }
         }
     }

@@ -56,7 +56,12 @@ impl ClientConnection<'_> {
                 }
                 reading.reply(&self.session.login.rights(), &mut self.output);
             }
-            Err(line) => self.reply_error(&line),
+            Err(line) => {
+                // The code of a refusal depends on the end of the pipeline, so the batch sends it.
+                self.reply_error(&line);
+                self.session.pipeline.renew();
+                return Ok(());
+            }
         }
         self.session.pipeline.renew();
         self.send()

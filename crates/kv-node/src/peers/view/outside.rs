@@ -129,6 +129,12 @@ impl MemberView {
         report.way.map(|to| ForwardTarget { to, must_lead: to == report.leader() })
     }
 
+    /// The peer port of [`Self::proxy`].
+    pub(crate) fn proxy_address(&self) -> Option<String> {
+        let report = self.report()?;
+        report.address(report.way?).cloned()
+    }
+
     /// Notes that a request did not reach the leader. The next report then shows another way.
     pub fn note_missing_leader(&self) {
         self.misses_leader.store(true, Ordering::Relaxed);

@@ -104,11 +104,10 @@ impl MemberView {
         self.full_status_at(id, self.group.call_deadline(STATUS_TIMEOUT)).ok()?.max_log_rate
     }
 
-    /// The keys of the leader and their bytes, if another node leads and answers.
-    pub fn size_at_leader(&self) -> Option<(u64, u64)> {
+    /// The status of the leader, if another node leads and answers.
+    pub fn status_of_leader(&self) -> Option<NodeStatus> {
         let leader = self.known_leader().filter(|leader| *leader != self.group.id())?;
-        let status = self.status_at(leader, self.group.call_deadline(STATUS_TIMEOUT)).ok()?;
-        Some((status.keys, status.live_bytes))
+        self.status_at(leader, self.group.call_deadline(STATUS_TIMEOUT)).ok()
     }
 
     pub(crate) fn status_at(&self, node: NodeId, deadline: Instant) -> Result<NodeStatus, Error> {

@@ -113,6 +113,29 @@ fn without_a_majority_for_one_hash_the_nodes_report_and_change_nothing() {
 }
 
 #[test]
+fn beside_a_witness_a_follower_that_differs_gives_the_answers_of_the_leader() {
+    in_simulation(|| {
+        let cluster = Cluster::start(3, &[("node2witness", "on")]);
+        let leader = wait("a data node to lead", || Some(cluster.leader()).filter(|id| *id != 2));
+        let follower = cluster.node(1 - leader);
+        execute_one(cluster.node(leader), put("first", "v")).unwrap();
+        assert_eq!(execute_one(follower, get("first")), value("v"));
+        wait("a ready follower", || follower.ready().ok());
+        follower.group.store.skip_next_entry();
+        execute_one(cluster.node(leader), put("lost", "v")).unwrap();
+        wait("the dispute", || (metric(follower, "kv_state_disputed") == 1).then_some(()));
+        assert_eq!(execute_one(follower, get("lost")), value("v"));
+        assert!(follower.ready().unwrap_err().contains("differs from the leader's"));
+        assert!(follower.requests.barrier.state_now(time::now() + TIMEOUT).is_err());
+        cluster.node(leader).ready().unwrap();
+
+        // The states are equal again when both have written the key.
+        execute_one(cluster.node(leader), put("lost", "again")).unwrap();
+        wait("an agreement", || follower.ready().ok());
+    });
+}
+
+#[test]
 fn nodes_agree_under_writes_and_after_snapshots_and_restarts() {
     in_simulation(|| {
         let mut cluster = Cluster::start(3, &[("trailing_entries", "0")]);

@@ -35,6 +35,7 @@ mod stalls;
 mod subscribers;
 mod verdicts;
 mod watches;
+mod weak_members;
 mod witnesses;
 
 use crate::scenario::scenario;

@@ -79,7 +79,10 @@ impl Core {
     }
 
     pub(super) fn may_campaign(&self) -> bool {
-        self.remembers() && self.is_listed_directory() && self.members.may_campaign(self.config.id)
+        self.remembers()
+            && self.is_listed_directory()
+            && self.members.may_campaign(self.config.id)
+            && !self.apply_watch.is_distrusted
     }
 
     /// Starts an election. With PreVote it asks first, unless the leader itself requested the

@@ -79,6 +79,8 @@ pub(super) struct ApplyWatch {
     freezing: Option<u32>,
     /// Whether the application declines the leadership.
     declines: bool,
+    /// Whether the application distrusts the state, so that the node must not campaign at all.
+    pub(super) is_distrusted: bool,
 }
 
 impl ApplyWatch {
@@ -177,6 +179,12 @@ impl Core {
     #[cfg(feature = "replica")]
     pub(crate) fn set_declining(&mut self, declines: bool) {
         self.apply_watch.declines = declines;
+    }
+
+    /// Keeps this node from campaigning, because its state may be wrong.
+    #[cfg(feature = "replica")]
+    pub(crate) fn set_distrusted(&mut self, is_distrusted: bool) {
+        self.apply_watch.is_distrusted = is_distrusted;
     }
 
     /// As a leader: whether a peer has reported that it is stalled, or its link fails.

@@ -57,8 +57,16 @@ impl Core {
         }
     }
 
-    /// As a leader: takes the witnesses that have asked for a snapshot, each with the entry that
-    /// the snapshot must include.
+    /// Asks the leader once for a snapshot that includes the entry `wanted`. Any follower may.
+    pub(crate) fn ask_for_snapshot(&mut self, wanted: Index) {
+        if let Some(leader) = self.leader.filter(|leader| *leader != self.config.id) {
+            let read_token = WANTS_SNAPSHOT | (wanted & INDEX);
+            self.send(leader, Body::HeartbeatResponse(HeartbeatResponse { read_token }));
+        }
+    }
+
+    /// As a leader: takes the peers that have asked for a snapshot, each with the entry that the
+    /// snapshot must include.
     pub(crate) fn take_snapshot_requests(&mut self) -> Vec<(NodeId, Index)> {
         match &mut self.role {
             RoleState::Leader(leader) => std::mem::take(&mut leader.snapshot_requests),

@@ -10,10 +10,12 @@
 //! | `effects` | carries out the effects of the core |
 //! | `requests` | the proposals and reads of clients, until the core has answered them |
 //! | `snapshots` | which snapshots are sent, and which are kept |
+//! | `rescue` | replaces a log that waits for room by a snapshot |
 //! | `watchdog` | reports the jobs that hang |
 
 mod effects;
 mod requests;
+mod rescue;
 mod round;
 mod snapshots;
 mod watchdog;
@@ -28,6 +30,7 @@ use fiber_runtime::time;
 
 use crate::core::{
     Core, Effect, Index, Marks, Membership, Message, NodeId, PeerStatus, Restored, Run, SnapshotMeta, Ticket,
+    WITNESS_WINDOW_BYTES,
 };
 use crate::replica::apply::ApplyJob;
 use crate::replica::config::ReplicaConfig;
@@ -47,6 +50,7 @@ use crate::snapshot::SnapshotStore;
 use crate::wal::{self, Disk, Identity, LogReader};
 
 use requests::Requests;
+use rescue::Rescue;
 use snapshots::Snapshots;
 use watchdog::Watchdog;
 
@@ -98,6 +102,7 @@ pub(super) struct Owner<O, D: Disk> {
     /// Appended proposals. The apply fiber gets them with its next entries, so it is woken once.
     expected: Vec<Expectation<O>>,
     snapshots: Snapshots<D>,
+    rescue: Option<Rescue>,
     ticker: Ticker,
     watchdog: Watchdog,
     /// See [`Ticker`]. A tick does not wake a follower that hears its leader in time.
@@ -123,7 +128,12 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     /// # Errors
     /// If the core refuses the state in storage.
     pub(super) fn new(parts: Parts<O, D>, restored: Restored) -> Result<Owner<O, D>, ReplicaError> {
-        let mut core = Core::with_evicted(parts.config.core.clone(), restored, parts.evicted, parts.members)?;
+        let mut config = parts.config.core.clone();
+        if parts.shared.is_witness {
+            // As a leader it keeps a copy of the entries in flight.
+            config.max_inflight_bytes = config.max_inflight_bytes.min(WITNESS_WINDOW_BYTES);
+        }
+        let mut core = Core::with_evicted(config, restored, parts.evicted, parts.members)?;
         core.limit_log_memory(parts.log_memory);
         core.limit_unapplied_memory(parts.unapplied_memory);
         match parts.identity.forgotten_term {
@@ -164,6 +174,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 parts.transport.clone(),
                 parts.newest,
             ),
+            rescue: None,
             loads: Loads::new(parts.reader, parts.shared.clone()),
             ticker: Ticker::new(parts.config.tick, time::now()),
             max_planned_ticks: heartbeat.saturating_mul(2).min(election / 2).max(1),

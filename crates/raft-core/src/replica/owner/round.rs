@@ -15,7 +15,7 @@ use crate::replica::event::ReplicaEvent;
 use crate::replica::transfer::TransferEnd;
 use crate::wal::Disk;
 
-use super::Owner;
+use super::{Owner, rescue};
 
 /// Events taken from the queue at once.
 const MAX_GATHERED_EVENTS: usize = 1024;
@@ -169,7 +169,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 self.core.receive_snapshot(from, term, meta, members);
             }
             ReplicaEvent::SnapshotSent { to, end: TransferEnd { sent, part, damaged } } => {
-                self.snapshots.end_transfer(to, part);
+                self.snapshots.end_transfer(to, sent.is_some(), part);
                 if let Some(id) = damaged {
                     self.snapshots.replace(id, &mut self.apply);
                 }
@@ -179,6 +179,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 self.snapshots.prune(&self.core);
             }
             ReplicaEvent::TriggerSnapshot => self.apply.push(ApplyJob::Snapshot { is_needed: false }),
+            ReplicaEvent::ReplaceLog(index) => self.begin_rescue(index),
             ReplicaEvent::ReleaseFiles(release) => self.release_files(release),
             ReplicaEvent::Transfer(to) => self.core.step(Event::TransferLeadership { to }),
             ReplicaEvent::TransferTo(request) => self.membership_driver.transfer(request),
@@ -195,22 +196,28 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         self.apply.push(ApplyJob::Saved);
     }
 
-    /// Lets a witness ask for a snapshot and use it, and a leader answer such requests.
+    /// Lets a follower ask for a snapshot, a witness use it, and a leader answer such requests.
     fn exchange_snapshots(&mut self) {
+        self.continue_rescue();
         if self.shared.is_witness {
             if let Some(meta) = self.snapshots.take_fetched(&self.core, self.applied) {
                 tracing::info!(index = meta.last.index, "fetched a snapshot");
                 self.snapshot_saved(meta);
             }
-            self.core.want_snapshot(self.snapshots.wanted());
+            self.core.want_snapshot(self.snapshots.wanted().filter(|_| self.rescue.is_none()));
         }
         for (to, wanted) in self.core.take_snapshot_requests() {
-            self.snapshots.serve_witness(to, wanted, &self.core, &mut self.apply, &self.sender);
+            if self.snapshots.offer(to, wanted, self.loads.reader.held_after(), &mut self.apply) {
+                self.snapshots.send(to, self.core.term(), &self.core, &mut self.apply, &self.sender);
+            }
         }
     }
 
-    fn receive(&mut self, messages: Vec<Message>) {
+    fn receive(&mut self, mut messages: Vec<Message>) {
         self.counters.received += messages.len() as u64;
+        if self.rescue.is_some() {
+            messages.retain(|message| !rescue::has_entries(message));
+        }
         for message in messages {
             self.core.step(Event::Message(message));
         }

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
-use fiber_runtime::offload;
 use fiber_runtime::sync::channel::Sender;
+use fiber_runtime::{offload, time};
 
 use crate::core::{Core, EntryId, Index, NodeId, SnapshotMeta, Term};
 use crate::replica::apply::ApplyJob;
@@ -18,6 +19,10 @@ use crate::replica::transfer::Transfer;
 use crate::replica::transport::Transport;
 use crate::snapshot::SnapshotStore;
 use crate::wal::Disk;
+
+/// How long a requested snapshot waits for the reader of
+/// [`hold_log_after`](crate::replica::Replica::hold_log_after) to pass its last entry.
+const READER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The snapshots that are in use.
 ///
@@ -39,8 +44,10 @@ pub(super) struct Snapshots<D: Disk> {
     named: Option<EntryId>,
     /// On a witness: a snapshot that has arrived before its last entry counted as applied.
     fetched: Option<SnapshotMeta>,
-    /// On a leader: the last entry for which a witness has made it take a snapshot.
-    taken_for: Index,
+    /// For each peer whose requested snapshot is ready and not being sent yet: since when.
+    offered: BTreeMap<NodeId, Instant>,
+    /// For each peer: the transfers that have failed since the last complete one.
+    failures: BTreeMap<NodeId, u32>,
 }
 
 impl<D: Disk> Snapshots<D> {
@@ -62,7 +69,8 @@ impl<D: Disk> Snapshots<D> {
             parts: BTreeMap::new(),
             named: None,
             fetched: None,
-            taken_for: 0,
+            offered: BTreeMap::new(),
+            failures: BTreeMap::new(),
         }
     }
 
@@ -127,6 +135,7 @@ impl<D: Disk> Snapshots<D> {
             to,
             term,
             snapshot,
+            failures: self.failures.get(&to).copied().unwrap_or(0),
         };
         let sender = sender.clone();
         self.shared.spawn("snapshot-send", move || {
@@ -136,24 +145,37 @@ impl<D: Disk> Snapshots<D> {
         });
     }
 
-    /// Sends a witness a snapshot that includes the entry `wanted`, or takes one. The witness
-    /// repeats its request.
-    pub(super) fn serve_witness<O: Send + 'static>(
+    /// Handles the request of a peer for a snapshot that includes the entry `wanted`, and takes one
+    /// if needed. Returns whether it can be sent now. The peer repeats its request.
+    ///
+    /// A second reader of the log, such as an archive, still needs the entries after `held`. If the
+    /// leader failed while only a witness's snapshot had them, that reader would never get them.
+    pub(super) fn offer<O>(
         &mut self,
         to: NodeId,
         wanted: Index,
-        core: &Core,
+        held: Index,
         apply: &mut Outbox<ApplyJob<O>>,
-        sender: &Sender<ReplicaEvent<O>>,
-    ) {
-        if self.newest_index() >= wanted {
-            return self.send(to, core.term(), core, apply, sender);
+    ) -> bool {
+        if self.transfers.contains(&to) {
+            return false;
         }
-        let can_take = self.shared.applied() >= wanted && !self.shared.is_saving.load(Ordering::SeqCst);
-        if can_take && self.taken_for < wanted {
-            self.taken_for = wanted;
-            apply.push(ApplyJob::Snapshot { is_needed: false });
+        let Some(newest) = self.newest.as_ref().filter(|newest| newest.last.index >= wanted) else {
+            if self.shared.applied() >= wanted && !self.shared.is_saving.load(Ordering::SeqCst) {
+                apply.push(ApplyJob::SnapshotForPeer(wanted));
+            }
+            return false;
+        };
+        let chosen = self.parts.entry(to).or_insert_with(|| newest.clone());
+        if chosen.last.index < wanted {
+            *chosen = newest.clone();
         }
+        let since = *self.offered.entry(to).or_insert_with(time::now);
+        let is_ready = chosen.last.index <= held.saturating_add(1) || time::now() >= since + READER_TIMEOUT;
+        if is_ready {
+            self.offered.remove(&to);
+        }
+        is_ready
     }
 
     /// On a witness: the entry that its next snapshot must include, until such a one has arrived.
@@ -176,9 +198,15 @@ impl<D: Disk> Snapshots<D> {
     }
 
     /// Called when a transfer has ended. `part` is the snapshot that a later one may continue.
-    pub(super) fn end_transfer(&mut self, to: NodeId, part: Option<SnapshotMeta>) {
+    pub(super) fn end_transfer(&mut self, to: NodeId, is_complete: bool, part: Option<SnapshotMeta>) {
         let was_running = self.transfers.remove(&to);
         assert!(was_running, "a transfer to {to} ends, but those in progress are {:?}", self.transfers);
+        if is_complete {
+            self.failures.remove(&to);
+        } else {
+            let failures = self.failures.entry(to).or_default();
+            *failures = failures.saturating_add(1);
+        }
         match part {
             Some(part) => self.parts.insert(to, part),
             None => self.parts.remove(&to),

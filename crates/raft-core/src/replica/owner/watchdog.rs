@@ -53,7 +53,9 @@ impl Watchdog {
             Activity::Restore => ("`restore`", None),
         };
         core.set_freezing(freezing);
-        core.set_declining(shared.declines.load(Ordering::Relaxed));
+        let is_distrusted = shared.is_distrusted.load(Ordering::Relaxed);
+        core.set_declining(shared.declines.load(Ordering::Relaxed) || is_distrusted);
+        core.set_distrusted(is_distrusted);
         let restoring =
             shared.progress.get().filter(|it| matches!(it.stage, LoadStage::Check | LoadStage::Restore));
         let position = (shared.apply_position.load(Ordering::Relaxed), restoring);

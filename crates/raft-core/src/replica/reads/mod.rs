@@ -160,6 +160,7 @@ impl<S: StateMachine> Replica<S> {
         deadline: Instant,
     ) -> Result<ReadPoint, ReadError> {
         self.refuse_read_without_state()?;
+        self.refuse_distrusted_read()?;
         let (freshness, now) = (&self.shared.freshness, time::now());
         if freshness.demand(staleness) {
             self.shared.nudge();
@@ -191,6 +192,7 @@ impl<S: StateMachine> Replica<S> {
     /// Returns a read point that this node may not have applied yet.
     pub(crate) fn ask_point(&self, trusts_lease: bool, deadline: Instant) -> Result<ReadPoint, ReadError> {
         self.refuse_read_without_state()?;
+        self.refuse_distrusted_read()?;
         let _span = self.span("raft read");
         let rounds = &self.shared.next_rounds;
         self.await_round(if trusts_lease { &rounds.leased_point } else { &rounds.point }, deadline)

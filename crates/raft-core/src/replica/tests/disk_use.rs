@@ -101,6 +101,23 @@ fn a_paused_catch_up_takes_no_committed_entries_but_new_ones() {
 }
 
 #[test]
+fn a_paused_follower_that_no_commit_needs_stays_behind() {
+    simulate(6, manual, |cluster| {
+        let leader = cluster.leader();
+        let paused = (leader + 1) % 3;
+        write(&cluster, leader, 0..1);
+        cluster.wait_equal(None);
+        cluster.replica(paused).pause_catch_up(true);
+        write(&cluster, leader, 1..200);
+        time::sleep(Duration::from_secs(2));
+        assert_eq!(cluster.lines(paused), [0]);
+        cluster.replica(paused).pause_catch_up(false);
+        cluster.wait_equal(Some(&(0..200).collect::<Vec<_>>()));
+        cluster.end();
+    });
+}
+
+#[test]
 fn an_old_snapshot_is_released_and_its_receiver_gets_the_newest_one() {
     for (release, is_cut_off) in [(Release::Unused, true), (Release::All, false)] {
         let tune = |config: &mut ReplicaConfig| {

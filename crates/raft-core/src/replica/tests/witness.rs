@@ -96,3 +96,74 @@ fn a_witness_gets_no_transfer_and_serves_nobody() {
         assert_eq!((members.needed_protocol(), members.tolerated_failures()), (3, 1));
     });
 }
+
+fn fetched(cluster: &Cluster) -> u64 {
+    cluster.replica(WITNESS).status().counters.snapshots_saved
+}
+
+#[test]
+fn a_leader_saves_little_for_a_witness_that_asks_after_each_write() {
+    simulate_witness(3, |cluster, leader| {
+        for _ in 0..20 {
+            cluster.propose(leader, &Vec::from_iter(0..2000)).unwrap();
+        }
+        time::sleep(Duration::from_secs(100));
+        let saved = || cluster.replica(leader).status().counters.snapshots_saved;
+        let before = saved();
+        for _ in 0..10 {
+            write(cluster, leader, 1);
+            time::sleep(Duration::from_secs(1));
+            cluster.replica(WITNESS).trigger_snapshot();
+        }
+        assert!((1..=2).contains(&(saved() - before)), "{} snapshots", saved() - before);
+    });
+}
+
+#[test]
+fn a_witness_gets_a_snapshot_only_after_a_second_reader_has_passed_it() {
+    simulate_witness(4, |cluster, leader| {
+        write(cluster, leader, 5);
+        cluster.replica(leader).hold_log_after(0, u64::MAX);
+        cluster.replica(WITNESS).trigger_snapshot();
+        time::sleep(Duration::from_secs(2));
+        assert_eq!(fetched(cluster), 0);
+        cluster.replica(leader).hold_log_after(cluster.replica(leader).applied_index(), u64::MAX);
+        time::sleep(Duration::from_secs(1));
+        assert_eq!(fetched(cluster), 1);
+    });
+}
+
+#[test]
+fn a_snapshot_that_does_not_fit_is_refused_unwritten_and_offered_ever_more_rarely() {
+    simulate_witness(5, |cluster, leader| {
+        cluster.replica(WITNESS).set_snapshot_room(Some(100));
+        write(cluster, leader, 40);
+        cluster.replica(WITNESS).trigger_snapshot();
+        time::sleep(Duration::from_secs(20));
+        let chunks = cluster.net.chunks.lock(|chunks| *chunks);
+        assert!((1..=10).contains(&chunks), "{chunks} chunks");
+        assert!(cluster.replica(WITNESS).snapshot_failures().receive.unwrap().contains("room for 100"));
+        cluster.replica(WITNESS).set_snapshot_room(None);
+        cluster.wait("the snapshot", |it| (fetched(it) == 1).then_some(()));
+    });
+}
+
+#[test]
+fn a_distrusted_follower_shows_its_state_to_nobody_and_lets_the_leader_return() {
+    simulate_witness(6, |cluster, leader| {
+        let follower = cluster.replica(1 - leader).clone();
+        write(cluster, leader, 3);
+        follower.read_point(soon()).unwrap();
+        follower.distrust_state(true);
+        let refusal = Err(ReadError::NotLeader { leader: Some(NodeId(leader as u64)) });
+        assert_eq!(follower.read_point(soon()), refusal);
+        assert_eq!(follower.read_point_within(Duration::from_secs(60), 0, soon()), refusal);
+        cluster.crash(leader);
+        for _ in 0..200 {
+            time::sleep(Duration::from_millis(50));
+            assert_eq!(follower.status().role, Role::Follower);
+        }
+        cluster.start(leader);
+        cluster.wait("the leader to serve", |it| it.replica(leader).read_barrier(soon()).ok());
+    });
+}
