@@ -1,6 +1,6 @@
 //! An operator acts on real processes, rightly and wrongly, while a client writes: the short form
-//! of the simulation in `raft_core::members`. The seed chooses the order of the acts and their nodes.
-//! `MOON_SEED=n` runs another one.
+//! of the simulation in `raft_core::members`. The seed chooses the order of the acts and their
+//! nodes. `MOON_SEED=n` runs another one.
 
 use std::collections::BTreeSet;
 use std::fs;
