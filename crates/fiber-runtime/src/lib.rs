@@ -37,7 +37,8 @@
 //!   other kind.
 //! - [`io_manager`]: descriptor events and timers with callbacks, for programs written for monsoon.
 //! - [`diagnostics`]: what every fiber does and where, which fiber holds a worker, how deep stacks
-//!   are used; [`trace`]: `tracing` spans that belong to fibers.
+//!   are used; [`trace`]: `tracing` spans that belong to fibers; [`time_runs`]: how long code keeps
+//!   its worker.
 //! - [`stacks`]: the size of stacks, and how many fibers can have one.
 //! - [`exposition`]: metrics as text, for people and for Prometheus.
 //! - [`cache`]: a prefetch for code without `unsafe`.
@@ -96,6 +97,7 @@ pub mod trace;
 
 pub use engine::blocking::{OffloadThread, offload};
 pub use engine::cache;
+pub use engine::fiber::run_timer::{Runs, time_runs};
 pub use engine::fiber::{
     AccessError, Cancelled, Elapsed, Fiber, FiberLocal, JoinError, JoinFuture, JoinHandle, Priority, Wake,
     current, current_deadline, in_fiber, no_yield, park, park_until, ready_fibers, shielded, try_current,

@@ -132,6 +132,8 @@ pub(crate) struct Counters {
     /// The number of hogs. The monitor writes it.
     pub(crate) hogs: Counter,
     pub(crate) blocking_waits: Counter,
+    /// When the present run began, in the worker's nanoseconds; 0 unless its fiber times its runs.
+    pub(crate) timed_since: Counter,
     pub(crate) runs: RunCounts,
 }
 
@@ -159,11 +161,12 @@ impl Counters {
             stacks,
             hogs,
             blocking_waits,
+            timed_since,
             runs,
         } = self;
         let counts = [spawned, started, ended, switches, ready, stolen, polls, events, sleeps, timers, posts];
         let more = [runnable, parked, wakes, signals, armed, pending_timers, stacks, hogs, blocking_waits];
-        for counter in counts.into_iter().chain(more) {
+        for counter in counts.into_iter().chain(more).chain([timed_since]) {
             counter.set(0);
         }
         runs.0.reset();

@@ -31,6 +31,8 @@ pub(crate) struct Config {
     pub(crate) workers: usize,
     pub(crate) use_caller: bool,
     pub(crate) name: String,
+    /// Whether this is the runtime of a dedicated thread whose fibers spawn on the outer workers.
+    pub(crate) spawns_outside: bool,
     pub(crate) stack_class: u8,
     pub(crate) blocking_threads: usize,
     /// The most threads that look names up at the same time.
@@ -87,6 +89,7 @@ impl Default for Config {
             workers: std::thread::available_parallelism().map_or(1, usize::from),
             use_caller: false,
             name: "moon".to_owned(),
+            spawns_outside: false,
             stack_class: stack::class_of(DEFAULT_STACK),
             blocking_threads: DEFAULT_BLOCKING_THREADS,
             blocking_lookups: None,

@@ -195,10 +195,11 @@ impl Builder {
 
     /// Starts one worker with the settings of `outer`. Its fibers count as those of `outer`, so the
     /// caller of [`start`](Builder::start) has vouched for them.
-    pub(super) fn start_inner(outer: &Handle, name: &str) -> io::Result<Runtime> {
+    pub(super) fn start_inner(outer: &Handle, name: &str, spawns_outside: bool) -> io::Result<Runtime> {
         let mut builder = Builder::new();
         builder.config =
             Config { hog_limit: Duration::ZERO, dump_on_signal: false, ..outer.shared.config().clone() };
+        builder.config.spawns_outside = spawns_outside;
         builder.workers(1).use_caller(false).name(name).start_workers(Some(outer.shared.clone()))
     }
 

@@ -33,10 +33,37 @@ impl FiberBuilder {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
+        self.spawn_on_new_thread(thread_name, false, body)
+    }
+
+    /// Works as [`spawn_dedicated`](Self::spawn_dedicated), but only the fibers of `spawn_local`
+    /// share the new thread. All others start on the workers, so code that was written for a worker
+    /// keeps its parallelism.
+    ///
+    /// # Errors
+    /// Fails if the system gives no more threads or descriptors.
+    ///
+    /// # Panics
+    /// Panics outside a fiber, and if a [worker](FiberBuilder::worker) other than 0 is set.
+    #[track_caller]
+    pub fn spawn_beside_workers<F, T>(self, thread_name: &str, body: F) -> io::Result<JoinHandle<T>>
+    where
+        F: FnOnce() -> T + Send + 'static,
+        T: Send + 'static,
+    {
+        self.spawn_on_new_thread(thread_name, true, body)
+    }
+
+    #[track_caller]
+    fn spawn_on_new_thread<F, T>(self, name: &str, spawns_outside: bool, body: F) -> io::Result<JoinHandle<T>>
+    where
+        F: FnOnce() -> T + Send + 'static,
+        T: Send + 'static,
+    {
         if sim::is_simulated() {
             return Ok(self.spawn(body));
         }
-        let runtime = Builder::start_inner(&Handle::current(), thread_name)?;
+        let runtime = Builder::start_inner(&Handle::current(), name, spawns_outside)?;
         let handle = runtime.handle();
         let inner = Inner(Some(runtime));
         let (running, ended) = oneshot::channel::<()>();
@@ -54,7 +81,7 @@ impl FiberBuilder {
                 pause = (pause * 2).min(PAUSES[1]);
             }
         };
-        FiberBuilder::new().name(format!("{thread_name}-thread")).spawn(own).detach();
+        FiberBuilder::new().name(format!("{name}-thread")).spawn(own).detach();
         Ok(fiber)
     }
 }

@@ -534,3 +534,18 @@ fn a_dedicated_fiber_reaches_the_workers_of_its_runtime() {
         FiberBuilder::new().spawn_dedicated("own", body).unwrap().join().unwrap();
     });
 }
+
+#[test]
+fn a_fiber_beside_the_workers_keeps_only_its_local_children() {
+    in_runtime(1, || {
+        let thread = || std::thread::current().id();
+        let worker = thread();
+        let body = move || {
+            assert_ne!(thread(), worker);
+            assert_eq!(spawn_local(thread).join().unwrap(), thread());
+            assert_eq!(spawn(thread).join().unwrap(), worker);
+            assert_eq!(crate::scope(|scope| scope.spawn(thread).join().unwrap()), worker);
+        };
+        FiberBuilder::new().spawn_beside_workers("own", body).unwrap().join().unwrap();
+    });
+}

@@ -195,10 +195,12 @@ impl FiberBuilder {
         unsafe { spawn_unchecked(spawner, self.options, placement, body) }
     }
 
-    /// Returns the outer runtime if a dedicated fiber names workers, because it means those.
+    /// Returns the outer runtime if a dedicated fiber names workers, because it means those, or if
+    /// its thread keeps only local fibers.
     #[inline(always)]
     pub(super) fn outer_of<'a>(&self, shared: &'a Shared) -> Option<&'a SharedRef> {
-        if self.worker.is_some() || self.balanced.is_some() { shared.outer.as_ref() } else { None }
+        let names_workers = self.worker.is_some() || self.balanced.is_some();
+        shared.outer.as_ref().filter(|_| names_workers || shared.config().spawns_outside)
     }
 
     pub(crate) fn into_parts(self) -> (SpawnOptions, Placement) {

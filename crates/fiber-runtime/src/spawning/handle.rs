@@ -2,8 +2,10 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{CancelToken, FiberBuilder};
+use crate::engine::clock::Clock;
 use crate::engine::fiber::{JoinHandle, Spawner};
 use crate::engine::scheduler::shared::{Shared, SharedRef};
 use crate::engine::scheduler::worker::Worker;
@@ -73,6 +75,14 @@ impl Handle {
     /// The number of workers.
     pub fn workers(&self) -> usize {
         self.shared.ports().len()
+    }
+
+    /// Returns for how long code in [`time_runs`](crate::time_runs) has been holding a worker now.
+    /// If several workers are held, it is the longest of these times.
+    pub fn longest_timed_run(&self) -> Duration {
+        let beginnings = self.shared.ports().iter().map(|port| port.counters.timed_since.get());
+        let oldest = beginnings.filter(|since| *since != 0).min();
+        oldest.map_or(Duration::ZERO, |since| Clock::new().instant(since).elapsed())
     }
 
     /// Whether both handles belong to the same runtime.

@@ -114,7 +114,7 @@ const CANCELLED: u8 = 1;
 const LIMITED: u8 = 2;
 /// The fiber does not notice that it is cancelled.
 const SHIELDED: u8 = 4;
-/// The fiber has entered spans, which its extras keep.
+/// The fiber has entered spans, which its extras keep, or has timed its runs.
 const SPANNED: u8 = 8;
 /// The fiber has thread-locals of its own, which its extras swap at each switch.
 #[cfg(feature = "hook")]
@@ -163,6 +163,12 @@ impl Flags {
         if self.0.load(Ordering::Relaxed) & SPANNED == 0 {
             self.0.fetch_or(SPANNED, Ordering::Relaxed);
         }
+    }
+
+    /// Records that the fiber times its runs, which needs the same switch as spans do. Only the
+    /// fiber itself calls this.
+    pub(super) fn set_timed(&self) {
+        self.set_spanned();
     }
 
     /// Records that the fiber has thread-locals of its own, so that every switch consults its

@@ -8,6 +8,7 @@
 //! - [`cancel`] and [`deadline`] end its waits, and [`unwinding`] lets it wait in a destructor.
 //!   [`sleep`] ends the sleeps of other libraries, and [`foreign`] has the simulated waits of libc.
 //! - [`hold`] keeps other fibers from its worker, and [`plain_calls`] switches its hooks off.
+//!   [`run_timer`] measures how long it keeps the worker.
 //! - [`extras`]: state that few fibers have: [`priority`], [`local`], [`spans`] and
 //!   [`thread_locals`].
 
@@ -25,6 +26,7 @@ mod local;
 pub(crate) mod park;
 pub(crate) mod plain_calls;
 mod priority;
+pub(crate) mod run_timer;
 #[cfg(feature = "hook")]
 pub(crate) mod sleep;
 pub(crate) mod spans;

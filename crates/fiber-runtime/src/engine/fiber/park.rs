@@ -38,7 +38,11 @@ fn switch_with_extras(fiber: &Header, reason: Suspend) {
     if let Some(extras) = fiber.extras.get() {
         extras.leave();
     }
+    let runs = Worker::with_current(Worker::pause_timing).flatten();
     switch(fiber, reason);
+    if runs.is_some() {
+        Worker::with_current(|worker| worker.resume_timing(runs));
+    }
     enter_extras(fiber);
 }
 
@@ -248,6 +252,7 @@ fn yield_in(
     if let Some(extras) = fiber.extras.get() {
         extras.leave();
     }
+    let runs = worker.pause_timing();
     if queue(worker, fiber) {
         fiber.label.set(label);
         fiber.since.set(worker.last_look());
@@ -258,6 +263,7 @@ fn yield_in(
     } else {
         switch(fiber, Suspend::Yield);
     }
+    worker.resume_timing(runs);
     enter_extras(fiber);
 }
 

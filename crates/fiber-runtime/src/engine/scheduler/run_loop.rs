@@ -277,7 +277,9 @@ impl Worker {
         let coroutine = coroutine.expect("a fiber ends once");
         let stack = ManuallyDrop::into_inner(coroutine).into_stack();
         if let Some(probe) = &self.shared().probe {
-            probe.note_end(header, &stack);
+            // The fibers of a dedicated thread count for the runtime that the program has built.
+            let outer = self.shared().outer.as_ref().and_then(|outer| outer.probe.as_ref());
+            outer.unwrap_or(probe).note_end(header, &stack);
         }
         self.stacks.borrow_mut().give(stack);
         self.alive.borrow_mut().remove(header.slot.get() as usize);

@@ -26,6 +26,7 @@ use crate::engine::fiber::blocks::BlockCache;
 use crate::engine::fiber::group::GroupCore;
 use crate::engine::fiber::header::{Header, Phase, Unstarted};
 use crate::engine::fiber::park::OPERATION_BUDGET;
+use crate::engine::fiber::run_timer::RunTimer;
 #[cfg(feature = "hook")]
 use crate::engine::fiber::thread_locals::Private;
 use crate::engine::fiber::{foreign, spans, unwinding};
@@ -76,6 +77,7 @@ pub(crate) struct Worker {
     /// The last reading of the system's clock, with the count of switches then.
     reading: Cell<Option<(u64, Instant)>>,
     pub(crate) poll_pace: PollPace,
+    pub(crate) run_timer: RunTimer,
     /// Whether this worker has cancelled its fibers because the runtime cancels.
     pub(super) has_cancelled: Cell<bool>,
     /// Whether the thread that drives the worker is ending. Fibers that would start are then
@@ -137,6 +139,7 @@ impl Worker {
             yield_clock: YieldClock::default(),
             reading: Cell::new(None),
             poll_pace: PollPace::new(),
+            run_timer: RunTimer::default(),
             has_cancelled: Cell::new(false),
             ending: Cell::new(false),
             ids: IdBlock::new(),
