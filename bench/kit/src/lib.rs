@@ -22,6 +22,7 @@ use std::{env, fs, io, process};
 #[path = "../../../crates/fiber-runtime/src/histogram.rs"]
 pub mod histogram;
 pub mod load;
+pub mod overload;
 #[path = "../../../crates/fiber-runtime/src/splitmix.rs"]
 pub mod splitmix;
 pub mod waits;

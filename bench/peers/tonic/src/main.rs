@@ -5,8 +5,12 @@
 //! [`Bytes`]. Calls have no deadline, which would cost tonic a header and a timer.
 #![forbid(unsafe_code)]
 
+mod overload;
+
 use std::net::SocketAddr;
 
+use bench_kit::overload::Overload;
+use bench_kit::{Arguments, fail};
 use bytes::Bytes;
 use peer_load::{Client, Failure, Peer};
 use tokio::net::TcpListener;
@@ -43,7 +47,12 @@ impl Echo for Service {
 }
 
 fn main() {
-    peer_load::answer(Tonic);
+    let arguments = Arguments::from_env();
+    if arguments.question() != "overload" {
+        peer_load::answer(Tonic);
+    } else if let Err(error) = overload::answer(Overload::new(&arguments)) {
+        fail(&format!("failed: {error}"));
+    }
 }
 
 #[derive(Clone, Copy)]

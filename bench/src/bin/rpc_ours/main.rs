@@ -5,10 +5,12 @@
 //! defines the measurement and its end.
 
 mod loads;
+mod overload;
 
 use std::net::SocketAddr;
 
 use bench_kit::load::Load;
+use bench_kit::overload::Overload;
 use bench_kit::{Arguments, fail, serve_until_stopped, unknown};
 use fiber_rpc::frame::FrameLimits;
 use fiber_rpc::{
@@ -50,6 +52,7 @@ fn main() {
     };
     let load: fn(&Asked) -> Result<(), loads::Failure> = match arguments.question() {
         "serve" => return serve(&runtime, &arguments),
+        "overload" => return overload(&runtime, &arguments),
         "drive" => loads::drive,
         "open" => loads::open,
         "reconnect" => loads::reconnect,
@@ -94,6 +97,15 @@ fn serve(runtime: &Runtime, arguments: &Arguments) {
             bench_kit::report("accepted", server.stats().accepted as f64, "connections");
         }
         Err(error) => fail(&format!("cannot listen: {error}")),
+    }
+    std::process::exit(0);
+}
+
+/// Drives a server on `runtime` from a second runtime.
+fn overload(runtime: &Runtime, arguments: &Arguments) {
+    let calling = moon_bench::runtime::start(Runtime::builder().workers(1).name("client"));
+    if let Err(error) = calling.and_then(|it| overload::answer(runtime, &it, Overload::new(arguments))) {
+        fail(&format!("failed: {error}"));
     }
     std::process::exit(0);
 }
