@@ -4,7 +4,13 @@
 
 #[cfg(feature = "example-protos")]
 fn main() -> Result<(), fiber_rpc_build::Error> {
-    let examples = ["proto/chat.proto", "proto/echo.proto", "proto/files.proto", "proto/friend.proto"];
+    let examples = [
+        "proto/chat.proto",
+        "proto/echo.proto",
+        "proto/files.proto",
+        "proto/friend.proto",
+        "proto/notary.proto",
+    ];
     let built_in = ["proto/diagnostics.proto", "proto/reflection.proto"];
     let tests = ["proto/collisions.proto", "proto/collisions_more.proto"];
     fiber_rpc_build::compile(&[&examples[..], &built_in, &tests].concat(), &["proto"])

@@ -8,12 +8,15 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
-use fiber_runtime::{FiberBuilder, stacks, time, with_deadline};
+use fiber_runtime::{FiberBuilder, Runs, stacks, time, time_runs, with_deadline};
 
 use super::Shared;
 use super::around::around;
+use super::handler_threads::Task;
+use super::methods::{Method, Progress};
 use super::server_stream::{OpenStream, deadline_passed};
 use super::session::{Connection, Outbound};
+use super::shedding::Entry;
 use crate::deadline;
 use crate::disconnect::Disconnect;
 use crate::frame::{Frame, Header, SendQueue, flags};
@@ -52,6 +55,28 @@ pub(super) struct Call {
 /// An admitted call that no fiber runs yet.
 pub(super) type StartableCall = (Call, Job);
 
+impl Task for StartableCall {
+    fn run(self) {
+        let (call, job) = self;
+        call.run(job, true);
+    }
+}
+
+/// A call that its method has admitted. The drop reports to the method how the call has ended.
+struct Attempt {
+    method: Arc<Method>,
+    entry: Option<Entry>,
+    progress: Progress,
+    /// How long the handler has held its thread, if that decides where later calls run.
+    runs: Option<Runs>,
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        self.method.end(self.entry, self.progress, self.runs);
+    }
+}
+
 /// Why a call is not run.
 enum Refused {
     /// The caller gets this status.
@@ -67,10 +92,20 @@ impl From<Status> for Refused {
     }
 }
 
+/// What the reader knows of a call that needs a fiber.
+struct Arrival {
+    call_id: u64,
+    since: Instant,
+    /// Bytes of the decompressed arguments, which the call will hold.
+    size: usize,
+    limit: usize,
+    streaming: bool,
+    dispatch: Dispatch,
+}
+
 /// The method to run, and its arguments.
 pub(super) struct Job {
-    service: Arc<dyn Service>,
-    method: Bytes,
+    attempt: Attempt,
     cx: CallContext,
     message: Message,
     /// Bytes of a message after decompression.
@@ -116,9 +151,10 @@ impl Call {
         one_way: bool,
         since: Instant,
     ) -> Result<(), Refused> {
-        let Some(service) = shared.services.get(&header.service_name[..]) else {
+        let Some(methods) = shared.services.get(&header.service_name[..]) else {
             return Err(Status::unknown_service(&String::from_utf8_lossy(&header.service_name)).into());
         };
+        let service = &methods.service;
         let Ok(method) = std::str::from_utf8(&header.method_name) else {
             return Err(Status::refusal(Code::UnknownMethod, "the method's name is not UTF-8").into());
         };
@@ -169,50 +205,64 @@ impl Call {
             }
             return Ok(());
         }
-        // The call may take long, and borrowed names would hold their read buffer.
-        let method = Bytes::copy_from_slice(&header.method_name);
-        let job = Job { service: Arc::clone(service), method, cx, message, limit, stream: None };
-        Call::spawn(shared, connection, job, call_id, size, streaming, dispatch)
+        let method = methods.get(method, &shared.sheds);
+        let arrival = Arrival { call_id, since, size, limit, streaming, dispatch };
+        Call::spawn(shared, connection, method, cx, message, arrival)
     }
 
-    /// Admits a call and starts its fiber. `size` covers the decompressed arguments, because the
-    /// call will hold them. Not inlined, to keep the stack of inline methods short.
+    /// Admits a call and starts its fiber. Not inlined, to keep the stack of inline methods short.
     #[inline(never)]
     fn spawn(
         shared: &Arc<Shared>,
         connection: &Arc<Connection>,
-        mut job: Job,
-        call_id: u64,
-        size: usize,
-        streaming: bool,
-        dispatch: Dispatch,
+        method: Arc<Method>,
+        mut cx: CallContext,
+        message: Message,
+        arrival: Arrival,
     ) -> Result<(), Refused> {
-        let cx = &mut job.cx;
-        job.stream = streaming.then(|| {
-            OpenStream::new(shared, connection, call_id, cx.deadline, job.limit, job.message.wanted())
-        });
+        let Arrival { call_id, since, size, limit, streaming, dispatch } = arrival;
+        let stream = streaming
+            .then(|| OpenStream::new(shared, connection, call_id, cx.deadline, limit, message.wanted()));
         let bytes = size + cx.metadata.memory();
-        let call = Call::admit(shared, connection, call_id, cx.one_way, bytes, job.stream.as_ref())?;
+        let mut call = Call::admit(shared, connection, call_id, cx.one_way, bytes, stream.as_ref())?;
+        // The caller of a one-way call would not learn of a refusal.
+        let budget = cx.deadline.filter(|_| !cx.one_way).map(|deadline| deadline - since);
+        let Some(verdict) = method.admit(since, budget, streaming) else {
+            call.answered = true;
+            return Err(shed(shared).into());
+        };
         cx.trace_context = Bytes::copy_from_slice(&cx.trace_context);
         cx.metadata.compact();
         if !cx.one_way {
             cx.cancellation.follow(connection.clone(), call_id);
         }
+        let threads = shared.handler_threads.as_ref().filter(|_| dispatch == Dispatch::Fiber);
+        let aside = threads.filter(|_| !verdict.is_trusted).map(|threads| (threads, Arc::clone(&method)));
+        let runs = threads.map(|_| Runs::default());
+        let attempt = Attempt { method, entry: verdict.entry, progress: Progress::NotRun, runs };
+        let job = Job { attempt, cx, message, limit, stream };
         // The reply comes back through the outbox, wherever the call runs.
-        let builder = FiberBuilder::new().name("rpc call");
-        drop(match dispatch {
-            Dispatch::Fiber => {
-                let ticket = shared.turns.enter(connection.key, (call, job));
-                builder.spawn(move || {
-                    let (call, job) = ticket.redeem();
-                    call.run(job);
-                })
+        if let Some((threads, method)) = aside {
+            if let Some((call, job)) = threads.submit(&method, connection.key, (call, job)) {
+                call.start_on_workers(shared, job);
             }
+        } else if dispatch == Dispatch::Fiber {
+            call.start_on_workers(shared, job);
+        } else {
             // These calls stay on the worker of their connection, so they cannot take turns with
             // others.
-            Dispatch::Local | Dispatch::Inline => builder.spawn_local(move || call.run(job)),
-        });
+            drop(FiberBuilder::new().name("rpc call").spawn_local(move || call.run(job, false)));
+        }
         Ok(())
+    }
+
+    #[inline(always)]
+    fn start_on_workers(self, shared: &Shared, job: Job) {
+        let ticket = shared.turns.enter(self.connection.key, (self, job));
+        drop(FiberBuilder::new().name("rpc call").spawn(move || {
+            let (call, job) = ticket.redeem();
+            call.run(job, false);
+        }));
     }
 
     /// Admits the call and counts it, or refuses it at a limit.
@@ -271,10 +321,12 @@ impl Call {
         Ok(call)
     }
 
-    /// Body of the call's fiber.
-    fn run(mut self, job: Job) {
-        let method = std::str::from_utf8(&job.method).expect("the reader checked the name");
-        let interruptible = job.service.is_interruptible(method);
+    /// Body of the call's fiber. `was_queued` says that the call has waited for a handler thread.
+    fn run(mut self, job: Job, was_queued: bool) {
+        let Job { mut attempt, mut cx, message, limit, stream } = job;
+        let method = &*attempt.method;
+        let (service, name) = (&*method.service, &*method.name);
+        let interruptible = service.is_interruptible(name);
         let fiber = interruptible.then(fiber_runtime::current);
         let most = self.shared.limits.max_call_bytes_per_connection;
         let (mut wanted, unread) = self
@@ -282,28 +334,49 @@ impl Call {
             .running
             .with(|running| (running.start(self.call_id, fiber), running.replies > most));
         if wanted && unread {
-            wanted = self.wait_for_reader(most, job.cx.deadline);
+            wanted = self.wait_for_reader(most, cx.deadline);
         }
         if !wanted && !self.one_way {
             // No caller waits for an answer.
             self.answered = true;
+            if cx.remaining().is_some_and(|left| left.is_zero()) {
+                attempt.progress = Progress::Expired;
+            }
             return;
         }
-        let (mut cx, compression) = (job.cx, job.message.wanted());
+        let compression = message.wanted();
         let deadline = cx.deadline.filter(|_| interruptible);
-        let invoke = || match &job.stream {
-            None => unary(&self.shared, &*job.service, &mut cx, method, job.message, job.limit),
-            Some(stream) => streaming(&self.shared, &*job.service, &mut cx, method, stream),
+        let can_be_shed = was_queued && attempt.entry.is_some() && !self.one_way;
+        // Checked here, because a fiber takes its stack when it starts.
+        let result = if stacks::check_reserve(STACK_RESERVE).is_err() {
+            self.shared.counters.overloaded.fetch_add(1, Ordering::Relaxed);
+            Err(overloaded("no stacks for more calls"))
+        } else if can_be_shed && cx.deadline.is_some_and(|deadline| method.is_hopeless(deadline)) {
+            attempt.progress = Progress::Expired;
+            self.shared.count_refusal(service.name(), name, Code::Overloaded);
+            Err(shed(&self.shared))
+        } else {
+            let invoke = |now| match &stream {
+                None => unary(&self.shared, service, &mut cx, name, message, limit, now),
+                Some(stream) => streaming(&self.shared, service, &mut cx, name, stream, now),
+            };
+            let invoke = |now| match deadline {
+                None => invoke(now),
+                Some(deadline) => {
+                    with_deadline(deadline, || invoke(now)).unwrap_or_else(|_| Err(deadline_passed()))
+                }
+            };
+            attempt.progress = Progress::Begun;
+            let result = match &mut attempt.runs {
+                // The beginning of the timing reads the clock.
+                Some(runs) => time_runs(runs, || invoke(time::recent())),
+                None => invoke(time::now()),
+            };
+            attempt.progress = progress_of(&result);
+            result
         };
-        let result = match deadline {
-            // Checked here, because a fiber takes its stack when it starts.
-            _ if stacks::check_reserve(STACK_RESERVE).is_err() => {
-                self.shared.counters.overloaded.fetch_add(1, Ordering::Relaxed);
-                Err(overloaded("no stacks for more calls"))
-            }
-            None => invoke(),
-            Some(deadline) => with_deadline(deadline, invoke).unwrap_or_else(|_| Err(deadline_passed())),
-        };
+        // The wait for a caller that does not read is no part of the method's latency.
+        drop(attempt);
         if !self.one_way {
             // The reply counts as running until it is queued, so waiting replies are bounded, too.
             let result = fit(&self.shared, &self.connection, result);
@@ -311,7 +384,7 @@ impl Call {
             self.answered = true;
             self.connection.push(Outbound::result(self.call_id, result, compression, &mut cx));
         }
-        if let Some(stream) = job.stream {
+        if let Some(stream) = stream {
             // Fibers that still hold an end of the stream find the call ended.
             stream.core.finish(true);
         }
@@ -395,9 +468,8 @@ fn unary(
     method: &str,
     message: Message,
     limit: usize,
+    now: Instant,
 ) -> Result<Bytes, Status> {
-    // The clock is read once for the deadline and the figures.
-    let now = time::now();
     check_deadline(shared, service, cx, method, now)?;
     let payload = message.unpacked(limit).map_err(|error| {
         shared.count_refusal(service.name(), method, Code::InvalidArgument);
@@ -418,8 +490,8 @@ fn streaming(
     cx: &mut CallContext,
     method: &str,
     stream: &Arc<OpenStream>,
+    now: Instant,
 ) -> Result<Bytes, Status> {
-    let now = time::now();
     check_deadline(shared, service, cx, method, now)?;
     let names = (service.name(), method, service.method_kind(method));
     around(shared, cx, names, now, 0, Some(&stream.traffic), |cx| {
@@ -437,7 +509,7 @@ fn run_inline(
     message: Message,
     limit: usize,
 ) -> Result<Bytes, Status> {
-    match catch_unwind(AssertUnwindSafe(|| unary(shared, service, cx, method, message, limit))) {
+    match catch_unwind(AssertUnwindSafe(|| unary(shared, service, cx, method, message, limit, time::now()))) {
         Ok(result) => result,
         Err(panic) if panic.is::<&'static str>() || panic.is::<String>() => {
             Err(Status::new(Code::Internal, "the service panicked"))
@@ -458,6 +530,25 @@ fn fit(shared: &Shared, connection: &Connection, result: Result<Bytes, Status>) 
         }
         result => result,
     }
+}
+
+/// Returns how far a call with this result has come.
+fn progress_of(result: &Result<Bytes, Status>) -> Progress {
+    let Err(status) = result else { return Progress::Served };
+    match status.code() {
+        Code::DeadlineExceeded if status.is_not_started() => Progress::Expired,
+        Code::UnknownMethod => Progress::NotRun,
+        Code::DeadlineExceeded | Code::Cancelled => Progress::Begun,
+        _ if status.is_not_started() => Progress::NotRun,
+        _ => Progress::Served,
+    }
+}
+
+/// Counts a call that would miss its deadline, and returns its answer.
+#[cold]
+fn shed(shared: &Shared) -> Status {
+    shared.counters.overloaded.fetch_add(1, Ordering::Relaxed);
+    overloaded("the calls in flight would keep this one beyond its deadline")
 }
 
 fn stopping() -> Status {

@@ -14,9 +14,16 @@ use crate::handshake::Windows;
 /// eight ninths of a limit, two greedy ones get less than half each, and there is room for a new
 /// one. When many calls wait for their start, the peers take turns.
 ///
-/// A call that is refused at a limit fails as overloaded, and is certainly not executed: it is safe
-/// to retry. Connections and calls are also refused while few [stacks](fiber_runtime::stacks) are
-/// left.
+/// # Overload
+/// No limit needs tuning for an overload. The server measures each method, and notices when its
+/// calls queue: for CPU time, for a pool, or for anything else. It then *sheds* the calls that
+/// would miss their deadlines. It never sheds streams, one-way calls, calls without a deadline,
+/// methods with [`Dispatch::Inline`](crate::Dispatch::Inline), or a call while no other one of its
+/// method is in flight.
+///
+/// A call that is shed or refused at a limit fails as overloaded, and is certainly not executed: it
+/// is safe to retry. Connections and calls are also refused while few
+/// [stacks](fiber_runtime::stacks) are left.
 #[derive(Clone, Debug)]
 pub struct ServerLimits {
     /// Connections at once; one more is refused (a go-away frame with

@@ -7,6 +7,9 @@
 //!                   socket ◄── writer fiber of the connection ◄────────────────────────── outbox of replies
 //! ```
 //!
+//! A call that gets a fiber first passes `methods`, which sheds it if it would miss its deadline,
+//! and sends it to `handler_threads` unless its method is frequent and quick.
+//!
 //! All frames in the read buffer are handled before one write sends the replies. While a peer does
 //! not read its replies, its requests are not read either.
 
@@ -15,13 +18,18 @@ mod admission;
 mod around;
 mod dispatch;
 mod fairness;
+mod handler_threads;
 mod limits;
+mod methods;
 mod overflow;
+mod placement;
 mod reserved;
 mod running;
 mod server_stream;
 mod session;
+mod shedding;
 mod turns;
+mod warnings;
 
 use std::fmt;
 use std::io;
@@ -41,9 +49,12 @@ pub use crate::service::{Incoming, Outgoing};
 
 use self::dispatch::StartableCall;
 use self::fairness::Peers;
+use self::handler_threads::HandlerThreads;
+use self::methods::{Methods, Sheds};
 use self::overflow::Overflow;
 use self::session::Connection;
 use self::turns::Turns;
+use self::warnings::Warnings;
 use crate::intercept::Interceptor;
 use crate::metrics::CallMetrics;
 use crate::service::Service;
@@ -69,6 +80,8 @@ pub struct ServerBuilder {
     plaintext: Plaintext,
     workers: Range<usize>,
     packed_connections: usize,
+    handler_threads: Option<usize>,
+    sheds: Sheds,
 }
 
 type Describe = fn(&[Arc<dyn Service>]) -> Arc<dyn Service>;
@@ -105,6 +118,8 @@ impl Default for ServerBuilder {
             plaintext: Plaintext::default(),
             workers: 0..usize::MAX,
             packed_connections: 0,
+            handler_threads: None,
+            sheds: Box::new(|_, _| true),
         }
     }
 }
@@ -178,7 +193,7 @@ impl ServerBuilder {
     /// Serves connections on these workers only, counted from 0. Workers that do not exist are
     /// ignored, and if none of them exists, all are used. By default all are used. A connection
     /// goes to the one with the lowest load. Methods with
-    /// [`Dispatch::Fiber`](crate::Dispatch::Fiber) may still run on any worker.
+    /// [`Dispatch::Fiber`](crate::Dispatch::Fiber) still run on any worker, or on a handler thread.
     pub fn workers(mut self, workers: Range<usize>) -> ServerBuilder {
         self.workers = workers;
         self
@@ -189,6 +204,26 @@ impl ServerBuilder {
     /// worker. Default 0.
     pub fn packed_connections(mut self, connections: usize) -> ServerBuilder {
         self.packed_connections = connections;
+        self
+    }
+
+    /// Sets the most threads that run methods with [`Dispatch::Fiber`](crate::Dispatch::Fiber)
+    /// beside the workers. They start when they are needed, and take up to three descriptors each.
+    /// Default: 64, and two more for each worker.
+    ///
+    /// A call that finds no thread runs on the workers, where a computation delays connections. So
+    /// 0 suits only a program whose handlers [`offload`](fiber_runtime::offload) all long work.
+    pub fn handler_threads(mut self, most: usize) -> ServerBuilder {
+        self.handler_threads = Some(most);
+        self
+    }
+
+    /// Sheds only the methods for which `filter` returns true. It gets the names of the service and
+    /// the method. By default all are shed: see [`ServerLimits`](ServerLimits#overload).
+    ///
+    /// Exempt a method whose callers queue on purpose, such as consumers that wait for jobs.
+    pub fn sheds(mut self, filter: impl Fn(&str, &str) -> bool + Send + Sync + 'static) -> ServerBuilder {
+        self.sheds = Box::new(filter);
         self
     }
 
@@ -218,8 +253,13 @@ impl ServerBuilder {
                 metrics.expect(service.name(), methods.iter().map(|method| method.name));
             }
         }
+        // Virtual time stands still while a handler computes, so a simulation needs no threads.
+        let has_threads = builder.handler_threads != Some(0) && !fiber_runtime::sim::is_simulated();
         let shared = Shared {
-            services: builder.services,
+            services: builder.services.into_iter().map(|(name, it)| (name, Methods::new(it))).collect(),
+            sheds: builder.sheds,
+            handler_threads: has_threads.then(|| Arc::new(HandlerThreads::new(builder.handler_threads))),
+            warnings: Warnings::default(),
             limits: builder.limits,
             overflow: builder.overflow,
             admission: builder.admission,
@@ -268,7 +308,10 @@ pub struct ServerHandle {
 }
 
 struct Shared {
-    services: FxHashMap<Box<[u8]>, Arc<dyn Service>>,
+    services: FxHashMap<Box<[u8]>, Methods>,
+    sheds: Sheds,
+    handler_threads: Option<Arc<HandlerThreads<StartableCall>>>,
+    warnings: Warnings,
     limits: ServerLimits,
     overflow: Option<Overflow>,
     admission: Option<Box<dyn Admission>>,
@@ -335,7 +378,7 @@ pub struct ServerStats {
     pub calls_running: usize,
     /// Bytes of arguments that these calls hold, and of replies that wait for their peers to read.
     pub call_bytes: usize,
-    /// Calls refused at a limit.
+    /// Calls refused at a limit, or shed because they would have missed their deadlines.
     pub overloaded: u64,
     /// Connections ended by a malformed frame.
     pub malformed: u64,
@@ -368,7 +411,7 @@ impl Shared {
     /// Returns the most bytes that a method accepts, by names that may not exist.
     fn limit_of(&self, service: &[u8], method: &[u8]) -> usize {
         match (self.services.get(service), std::str::from_utf8(method)) {
-            (Some(service), Ok(method)) => self.limit_of_method(&**service, method),
+            (Some(methods), Ok(method)) => self.limit_of_method(&*methods.service, method),
             _ => self.limits.frame.max_payload,
         }
     }
@@ -402,6 +445,12 @@ impl Server {
         let builder = FiberBuilder::new().name(format!("rpc server on {}", self.local_addr()));
         drop(builder.spawn(move || self.serve()));
         handle
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.shared.handler_threads.iter().for_each(|threads| threads.close());
     }
 }
 

@@ -84,7 +84,9 @@ pub(super) fn admit(
     let _ = stream.set_keepalive(Some((idle, KEEPALIVE_INTERVAL)));
     let stream = stream.try_clone().map_err(|_| "no descriptor for the connection")?;
     let stream = Transport::accepted(stream, shared.tls.as_ref()).map_err(|error| {
-        tracing::warn!(%peer, %error, "a connection is refused");
+        if shared.warnings.is_due(&error) {
+            tracing::warn!(%peer, %error, "a connection is refused");
+        }
         "no TLS session for the connection"
     })?;
     let outbox = Outbox::new(limits.reply_queue_frames, limits.reply_queue_bytes, LONG);
@@ -164,7 +166,9 @@ impl Admitted {
         #[cfg(feature = "tls")]
         if let Err(error) = connection.tls_handshake(shared) {
             shared.counters.handshakes_failed.fetch_add(1, Ordering::Relaxed);
-            tracing::warn!(server = %shared.local_addr, peer = %connection.peer, %error, "a TLS handshake failed");
+            if shared.warnings.is_due(&error) {
+                tracing::warn!(server = %shared.local_addr, peer = %connection.peer, %error, "a TLS handshake failed");
+            }
             return;
         }
         let builder = FiberBuilder::new().name(format!("rpc writer of {}", connection.peer));
@@ -189,7 +193,9 @@ impl Admitted {
             }
             Disconnect::OtherProtocol(_) => {
                 shared.counters.foreign.fetch_add(1, Ordering::Relaxed);
-                tracing::warn!(peer = %connection.peer, %cause, "refusing a connection");
+                if shared.warnings.is_due(&cause) {
+                    tracing::warn!(peer = %connection.peer, %cause, "refusing a connection");
+                }
                 connection.close_now();
             }
             _ => connection.close_now(),

@@ -29,13 +29,18 @@ pub(super) struct Turns<J> {
     queues: Spin<Queues<J>>,
 }
 
-struct Queues<J> {
+/// Calls that wait for their start: round robin over the peers, and of each peer the oldest first.
+pub(super) struct Queues<J> {
     circle: VecDeque<PeerKey>,
     waiting: FxHashMap<PeerKey, VecDeque<J>>,
 }
 
 impl<J> Queues<J> {
-    fn push(&mut self, peer: PeerKey, job: J) {
+    pub(super) fn new() -> Queues<J> {
+        Queues { circle: VecDeque::new(), waiting: FxHashMap::default() }
+    }
+
+    pub(super) fn push(&mut self, peer: PeerKey, job: J) {
         let queue = self.waiting.entry(peer).or_default();
         if queue.is_empty() {
             self.circle.push_back(peer);
@@ -43,7 +48,7 @@ impl<J> Queues<J> {
         queue.push_back(job);
     }
 
-    fn pop(&mut self) -> Option<J> {
+    pub(super) fn pop(&mut self) -> Option<J> {
         let peer = self.circle.pop_front()?;
         let queue = self.waiting.get_mut(&peer).expect("a peer of the circle has a queue");
         let job = queue.pop_front().expect("a queue is never empty");
@@ -66,8 +71,7 @@ pub(super) struct Ticket<J> {
 
 impl<J> Turns<J> {
     pub(super) fn new() -> Turns<J> {
-        let queues = Queues { circle: VecDeque::new(), waiting: FxHashMap::default() };
-        Turns { unstarted: AtomicUsize::new(0), queues: Spin::new(queues) }
+        Turns { unstarted: AtomicUsize::new(0), queues: Spin::new(Queues::new()) }
     }
 
     /// Whether the peers take turns now.

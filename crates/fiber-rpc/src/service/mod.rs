@@ -30,11 +30,12 @@ pub enum Dispatch {
     /// up every other call of its connection.
     Inline,
     /// In a fiber of its own on the connection's worker. It may block; calls of one connection then
-    /// run at the same time and end in any order. For methods that mostly wait: the call stays on
-    /// one worker.
+    /// run at the same time and end in any order. For methods that only wait: a computation here
+    /// delays the connections of that worker.
     Local,
-    /// In a fiber of its own on any worker, where it may block. For methods that compute: an idle
-    /// worker may steal the call.
+    /// In a fiber of its own, where it may block or compute. The call runs on a
+    /// [handler thread](crate::ServerBuilder::handler_threads), so it delays no connection and no
+    /// other method. While the method is frequent and quick, it runs on any worker.
     Fiber,
 }
 

@@ -192,6 +192,11 @@ fn open_rpc(
         .service(proto::KvRelayServer::new(node.services.shards_service.clone()))
         .service(proto::KvShardsServer::new(node.services.shards_service.clone()))
         .packed_connections(kv_process::runtime::PACKED_PEER_CONNECTIONS)
+        // The handlers pass their work to the executor or offload it. Further threads would have
+        // heaps that the defragmenter does not visit, and descriptors that no listener has left.
+        .handler_threads(0)
+        // The other services carry the cluster's own calls, and waits for changes.
+        .sheds(|service, _| service == "moon.kv.Kv")
         .limits(server_limits(settings, limits))
         .overflow(MEMBER_CONNECTIONS, move |address| members.has_peer_at(address))
         .plaintext(settings.rpc_plaintext);

@@ -1,0 +1,111 @@
+//! A default server beyond its capacity, on virtual time. `src/server/shedding/tests.rs` has many
+//! more loads.
+
+use std::time::Duration;
+
+use fiber_rpc::{Bytes, CallContext, Channel, Code, Dispatch, Server, ServerBuilder, Service, Status};
+use fiber_runtime::sync::Semaphore;
+use fiber_runtime::{JoinHandle, spawn, time};
+
+use crate::support::*;
+
+/// Each query needs one of two connections for 40 ms, so 50 fit into a second.
+struct Pooled(Semaphore);
+
+impl Service for Pooled {
+    fn name(&self) -> &str {
+        ANY
+    }
+
+    fn dispatch(&self, method: &str) -> Dispatch {
+        if method == "local_query" { Dispatch::Local } else { Dispatch::Fiber }
+    }
+
+    fn call(&self, _: &CallContext, method: &str, payload: Bytes) -> Result<Bytes, Status> {
+        match method {
+            "health" => {}
+            "wait" => time::sleep(millis(900)),
+            _ => {
+                let _connection = self.0.acquire();
+                time::sleep(millis(40));
+            }
+        }
+        Ok(payload)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    InTime,
+    Refused,
+    Unknown,
+}
+
+fn serve_pooled(builder: ServerBuilder) -> Channel {
+    channel(&builder.service(Pooled(Semaphore::new(2))).bind(any_address()).unwrap().spawn())
+}
+
+/// Makes `calls` calls with a deadline of a second, one after each `pause`.
+fn offer(channel: &Channel, method: &'static str, calls: usize, pause: Duration) -> JoinHandle<Vec<Fate>> {
+    let channel = channel.clone();
+    let call = move || {
+        let began = time::now();
+        match channel.call(ANY, method, Bytes::new(), began + millis(1000)) {
+            Ok(_) => Fate::InTime,
+            Err(error) if error.status().is_some_and(|status| status.code() == Code::Overloaded) => {
+                assert!(error.is_not_executed() && time::now() < began + millis(20), "{error}");
+                Fate::Refused
+            }
+            Err(_) => Fate::Unknown,
+        }
+    };
+    spawn(move || {
+        let start = |_| {
+            time::sleep(pause);
+            spawn(call.clone())
+        };
+        Vec::from_iter((0..calls).map(start)).into_iter().map(|call| call.join().unwrap()).collect()
+    })
+}
+
+fn count(fates: &[Fate], fate: Fate) -> usize {
+    fates.iter().filter(|it| **it == fate).count()
+}
+
+#[test]
+fn an_overloaded_server_answers_its_capacity_refuses_the_rest_at_once_and_recovers() {
+    for (method, rate) in [("query", 100), ("query", 500), ("local_query", 100)] {
+        simulate(|| {
+            let channel = serve_pooled(Server::builder());
+            let others = ["health", "wait"].map(|method| offer(&channel, method, 120, millis(50)));
+            let fates = offer(&channel, method, 6 * rate, millis(1000 / rate as u64)).join().unwrap();
+            let settled = &fates[3 * rate..];
+            assert!(count(settled, Fate::InTime) >= 140, "{method} at {rate}: {settled:?}");
+            assert_eq!(count(settled, Fate::Unknown), 0, "{method} at {rate}");
+            for other in others {
+                assert_eq!(other.join().unwrap(), [Fate::InTime; 120]);
+            }
+            assert_eq!(offer(&channel, method, 40, millis(25)).join().unwrap(), [Fate::InTime; 40]);
+        });
+    }
+}
+
+#[test]
+fn a_burst_that_fits_and_many_long_waits_are_served() {
+    simulate(|| {
+        let channel = serve_pooled(Server::builder());
+        for (method, calls) in [("query", 50), ("wait", 1000)] {
+            let fates = offer(&channel, method, calls, millis(2)).join().unwrap();
+            assert_eq!(count(&fates, Fate::InTime), calls, "{method}");
+        }
+    });
+}
+
+#[test]
+fn an_exempt_method_is_not_shed() {
+    simulate(|| {
+        let channel =
+            serve_pooled(Server::builder().sheds(|service, method| (service, method) != (ANY, "query")));
+        assert_eq!(count(&offer(&channel, "query", 300, millis(10)).join().unwrap(), Fate::Refused), 0);
+    });
+}
