@@ -54,7 +54,7 @@ impl Placement {
         self.least_run
     }
 
-    /// Whether the method has very slow calls among many brief ones, which should not wait for them.
+    /// Whether the method has very slow calls among many brief ones.
     pub(super) fn is_uneven(&self) -> bool {
         self.long_calls > 0 && self.brief_calls > 4 * self.long_calls
     }
