@@ -122,12 +122,17 @@ pub fn serve_until_stopped(address: SocketAddr) {
     let _ = io::stdin().read_to_end(&mut Vec::new());
 }
 
-/// Returns the physical memory of this process in bytes: the resident pages in `statm`. They
-/// include pages shared with the page cache, and no memory that is only reserved.
+/// Returns the physical memory of this process in bytes. It includes pages shared with the page
+/// cache, and no memory that is only reserved.
 pub fn resident_bytes() -> u64 {
-    const PAGE: u64 = 4096;
-    let text = fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    text.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok()).unwrap_or(0) * PAGE
+    resident_bytes_of(std::process::id())
+}
+
+/// Works as [`resident_bytes`], for any process.
+pub(crate) fn resident_bytes_of(process: u32) -> u64 {
+    let text = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
+    let value = text.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB"));
+    value.and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) * 1024
 }
 
 /// Returns the bytes of the page tables of this process, which do not count as resident.

@@ -363,9 +363,7 @@ pub fn processor_time(process: u32) -> Duration {
 
 /// Physical memory of a process, in megabytes.
 fn resident(process: u32) -> f64 {
-    const PAGE: f64 = 4096.0;
-    let text = fs::read_to_string(format!("/proc/{process}/statm")).unwrap_or_default();
-    text.split(' ').nth(1).and_then(|pages| pages.parse::<f64>().ok()).unwrap_or(0.0) * PAGE / 1e6
+    crate::resident_bytes_of(process) as f64 / 1e6
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ impl Builder {
     }
 
     /// Bytes of stack a fiber gets, the guard not counted, rounded up to a power of two between
-    /// 16 KiB and 64 MiB. Default: 1 MiB. Only what is touched costs memory: see
+    /// 16 KiB and 64 MiB, and to a page. Default: 1 MiB. Only what is touched costs memory: see
     /// [`stacks`](crate::stacks).
     pub fn stack_size(mut self, bytes: usize) -> Self {
         self.config.stack_class = stack::class_of(bytes);
@@ -184,12 +184,13 @@ impl Builder {
     ///   unless [`allow_panic_abort`](Builder::allow_panic_abort) or
     ///   [`allow_stripped`](Builder::allow_stripped) accepts that.
     /// - `InvalidInput` for settings outside their limits.
-    /// - The system's error if it has no threads or descriptors left.
+    /// - The system's error if it has no threads or descriptors left, or refuses a guarded stack.
     pub unsafe fn start(self) -> io::Result<Runtime> {
         self.config.validate()?;
         // Symbols are read once for the process, so a lack of descriptors must show before that.
         drop(crate::sys::eventfd()?);
         profile::check(&self.config)?;
+        stack::check(self.config.stack_class).map_err(failure_to("make a stack for a fiber"))?;
         self.start_workers(None)
     }
 
@@ -249,8 +250,8 @@ impl Builder {
                 drop(report.send(Ok(())));
                 drop(report);
                 run_worker(&worker);
-            })?;
-            runtime.threads.push(Some(thread));
+            });
+            runtime.threads.push(Some(thread.map_err(failure_to("start a thread"))?));
             started.recv().unwrap_or_else(|_| Err(io::Error::other("a worker ended before it started")))?;
         }
         #[cfg(feature = "diagnostics")]
@@ -259,6 +260,11 @@ impl Builder {
         }
         Ok(runtime)
     }
+}
+
+/// Returns a function that adds to an error what the runtime was doing.
+fn failure_to(action: &'static str) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("the runtime cannot {action}: {error}"))
 }
 
 /// Runs a worker on its own thread, until the runtime ends.

@@ -6,7 +6,7 @@
 //!
 //! - [`raw`] is the one place with the `syscall` / `svc` instruction.
 //! - [`calls`] wraps each call once and returns [`std::io::Result`].
-//! - [`signals`] sends signals.
+//! - [`signals`] sends signals, and [`page`] has the size of a page.
 //! - [`thread_blocks`](mod@thread_blocks) knows where the thread-locals of a thread are;
 //!   [`thread_end`] has functions called at its end.
 //! - [`memory_owner`] distinguishes a child of `vfork` from its parent.
@@ -18,6 +18,7 @@ pub(crate) mod errno;
 pub(crate) mod hash_keys;
 #[cfg(feature = "hook")]
 mod memory_owner;
+mod page;
 pub(crate) mod raw;
 pub(crate) mod signals;
 mod thread_blocks;
@@ -26,6 +27,7 @@ pub(crate) mod thread_end;
 pub(crate) use calls::*;
 #[cfg(feature = "hook")]
 pub(crate) use memory_owner::{claim_memory, is_child_in_our_memory};
+pub(crate) use page::page_size;
 #[cfg(any(feature = "hook", test))]
 pub(crate) use raw::syscall6;
 #[cfg(feature = "hook")]

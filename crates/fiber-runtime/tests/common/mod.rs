@@ -153,3 +153,9 @@ pub(crate) fn exact(module: &str, test: &str) -> String {
 pub(crate) fn in_millis(millis: u64) -> Instant {
     fiber_runtime::time::now() + Duration::from_millis(millis)
 }
+
+/// The bytes of a page on this machine.
+pub(crate) fn page_size() -> usize {
+    // SAFETY: the call has no conditions.
+    unsafe { libc::sysconf(libc::_SC_PAGESIZE) as usize }
+}

@@ -18,8 +18,12 @@ pub(crate) fn take_mappings(count: usize) -> bool {
     let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
     // SAFETY: a new mapping, which nothing but these calls uses.
     unsafe {
-        let start = libc::mmap(std::ptr::null_mut(), count * 4096, libc::PROT_NONE, flags, -1, 0);
-        let split = |page: usize| libc::mprotect(start.byte_add(page * 4096), 4096, libc::PROT_READ) == 0;
+        let start =
+            libc::mmap(std::ptr::null_mut(), count * super::page_size(), libc::PROT_NONE, flags, -1, 0);
+        let split = |page: usize| {
+            libc::mprotect(start.byte_add(page * super::page_size()), super::page_size(), libc::PROT_READ)
+                == 0
+        };
         start != libc::MAP_FAILED && (1..count).step_by(2).all(split)
     }
 }

@@ -288,6 +288,19 @@ fn accept_without_descriptors_fails_and_recovers() {
 }
 
 #[test]
+fn a_runtime_that_gets_no_stack_says_so_at_its_start() {
+    if !alone() {
+        return;
+    }
+    let used = std::fs::read_to_string("/proc/self/statm").unwrap();
+    let pages: u64 = used.split_whitespace().next().unwrap().parse().unwrap();
+    limit(libc::RLIMIT_AS, pages * crate::common::page_size() as u64 + (32 << 20));
+    let error = crate::common::start(fiber_runtime::Runtime::builder().stack_size(64 << 20)).unwrap_err();
+    let text = error.to_string();
+    assert!(text.contains("cannot make a stack for a fiber") && text.contains("ulimit -v"), "{text}");
+}
+
+#[test]
 fn without_memory_for_a_stack_a_fiber_ends_with_an_error_and_others_go_on() {
     if !alone() {
         return;
@@ -298,7 +311,7 @@ fn without_memory_for_a_stack_a_fiber_ends_with_an_error_and_others_go_on() {
         // What is there now, and room for a few large stacks.
         let used = std::fs::read_to_string("/proc/self/statm").unwrap();
         let pages: u64 = used.split_whitespace().next().unwrap().parse().unwrap();
-        limit(libc::RLIMIT_AS, pages * 4096 + (600 << 20));
+        limit(libc::RLIMIT_AS, pages * crate::common::page_size() as u64 + (600 << 20));
         let (sender, receiver) = channel::bounded::<()>(1);
         let receiver = Arc::new(receiver);
         let fibers: Vec<_> = (0..200)

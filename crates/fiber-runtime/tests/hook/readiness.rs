@@ -209,23 +209,23 @@ fn select_takes_more_descriptors_than_an_fd_set_has() {
 #[test]
 fn select_looks_at_no_more_than_the_kernel_however_large_the_count() {
     everywhere(|| {
-        const PAGE: usize = 4096;
+        let page = crate::common::page_size();
         // SAFETY: two pages of the test's own, of which the second may not be touched; the set ends
         // at its beginning, and is longer than the table of this process, whose descriptors stay
         // below 2048.
         unsafe {
             let protection = libc::PROT_READ | libc::PROT_WRITE;
             let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
-            let pages = libc::mmap(ptr::null_mut(), 2 * PAGE, protection, flags, -1, 0);
-            assert_eq!(libc::mprotect(pages.byte_add(PAGE), PAGE, libc::PROT_NONE), 0);
+            let pages = libc::mmap(ptr::null_mut(), 2 * page, protection, flags, -1, 0);
+            assert_eq!(libc::mprotect(pages.byte_add(page), page, libc::PROT_NONE), 0);
             let (one, other) = UnixStream::pair().unwrap();
-            let set = pages.byte_add(PAGE - 256).cast::<[u64; 32]>();
+            let set = pages.byte_add(page - 256).cast::<[u64; 32]>();
             (*set)[one.as_raw_fd() as usize / 64] = 1 << (one.as_raw_fd() % 64);
             soon(move || { &other }.write_all(b"x").unwrap());
             let ready = libc::select(1 << 20, set.cast(), ptr::null_mut(), ptr::null_mut(), ptr::null_mut());
             assert_eq!(ready, 1);
             assert_eq!((*set)[one.as_raw_fd() as usize / 64], 1 << (one.as_raw_fd() % 64));
-            assert_eq!(libc::munmap(pages, 2 * PAGE), 0);
+            assert_eq!(libc::munmap(pages, 2 * page), 0);
         }
     });
 }

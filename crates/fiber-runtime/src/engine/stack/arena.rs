@@ -9,7 +9,7 @@ use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::{CLASSES, FiberStack, PAGE, guard_size, guards, limits, slot_size};
+use super::{CLASSES, FiberStack, guard_size, guards, limits, slot_size};
 use crate::spin::Spin;
 use crate::sys;
 
@@ -62,7 +62,7 @@ pub(super) fn carve_batch(class: u8, into: &mut Vec<FiberStack>) -> bool {
             into.extend(guarded.map(|low| stack_at(low, class)));
             return false;
         }
-        sys::madvise_all(&parts(slot - PAGE, PAGE), libc::MADV_POPULATE_WRITE);
+        sys::madvise_all(&parts(slot - sys::page_size(), sys::page_size()), libc::MADV_POPULATE_WRITE);
     }
     into.extend(lows.rev().map(|low| stack_at(low, class)));
     true

@@ -15,7 +15,7 @@ use std::io;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
-use super::{PAGE, limits};
+use super::limits;
 use crate::engine::fiber::plain_calls::disabled;
 use crate::spin::Spin;
 use crate::sys;
@@ -129,13 +129,14 @@ pub(super) fn are_markers() -> bool {
 
 /// Returns whether a page faults once it has a marker. An emulator may accept advice and ignore it.
 fn try_marker() -> io::Result<bool> {
-    let page = sys::map_reserve(PAGE)?;
+    let length = sys::page_size();
+    let page = sys::map_reserve(length)?;
     // SAFETY: the page was mapped just now, and only these calls use it.
     unsafe {
-        let works = sys::madvise(page, PAGE, MADV_GUARD_INSTALL).is_ok()
-            && sys::madvise(page, PAGE, libc::MADV_POPULATE_READ)
+        let works = sys::madvise(page, length, MADV_GUARD_INSTALL).is_ok()
+            && sys::madvise(page, length, libc::MADV_POPULATE_READ)
                 .is_err_and(|error| error.raw_os_error() == Some(libc::EFAULT));
-        sys::unmap(page, PAGE).map(|()| works)
+        sys::unmap(page, length).map(|()| works)
     }
 }
 

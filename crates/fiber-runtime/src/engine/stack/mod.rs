@@ -5,7 +5,7 @@
 //!   low                                                          high
 //!   +---------+-------------------------------------------+------+
 //!   | guard   |  <----------------------- stack grows     |colour|
-//!   | 1 or 17 |                                           |      |
+//!   |         |                                           |      |
 //!   +---------+-------------------------------------------+------+
 //!             ^ limit of what may be touched               ^ base
 //! ```
@@ -17,8 +17,9 @@
 //! rustc touches every page of a large frame in turn, so for Rust one page is enough. C compilers
 //! do so only on request, and a frame that is larger than the guard reaches over it, into the
 //! neighbour's stack. A fiber that calls C should have a large stack, and a large stack has a guard
-//! of 17 pages, more than C frames commonly have. Small stacks are for millions of fibers, and keep
-//! one page: each page of a guard costs eight bytes of page table.
+//! of 68 KiB or more, which C frames rarely exceed. Small stacks are for millions of fibers, and
+//! keep one page: each page of a guard costs eight bytes of page table. The kernel sets the size of
+//! a page, and no stack is smaller than one.
 //!
 //! Slots are cut from large reserved mappings ([`arena`]); nothing is committed until it is
 //! touched. [`guards`] installs the guard, within the kernel's [`limits`], and [`shortage`] reports
@@ -46,16 +47,16 @@ use std::num::NonZeroUsize;
 pub(crate) use cache::{StackCache, Trimmed, in_depot, trim};
 pub(crate) use guards::remove_guard;
 
+use crate::sys::page_size;
+
 /// The smallest stack.
 pub(crate) const MIN_STACK: usize = 16 * 1024;
 /// Stacks double from one class to the next: 16 KiB to 64 MiB.
 pub(crate) const CLASSES: usize = 13;
 /// The largest stack a fiber can ask for.
 pub(crate) const MAX_STACK: usize = MIN_STACK << (CLASSES - 1);
-/// Bytes at the low end of a small stack's slot that fault when touched.
-pub(crate) const GUARD: usize = 4096;
-/// Works as [`GUARD`], for large stacks. An odd number of pages, too.
-pub(crate) const LARGE_GUARD: usize = 17 * 4096;
+/// The fewest bytes of the guard of a large stack.
+const LARGE_GUARD: usize = 68 * 1024;
 /// The smallest stack with a large guard.
 const LARGE_STACK: usize = 256 * 1024;
 /// Tops of stacks start on one of this many cache lines of their first page.
@@ -68,22 +69,37 @@ pub(crate) fn class_of(bytes: usize) -> u8 {
     (size.trailing_zeros() - MIN_STACK.trailing_zeros()) as u8
 }
 
-/// Bytes of a stack of `class`.
+/// Bytes of a stack of `class`: whole pages.
 #[inline]
-pub(crate) const fn stack_size(class: u8) -> usize {
-    MIN_STACK << class
+pub(crate) fn stack_size(class: u8) -> usize {
+    sizes(class, page_size()).0
 }
 
-/// Bytes of the guard below a stack of `class`.
+/// Bytes of the guard below a stack of `class`: an odd number of pages.
 #[inline]
-pub(crate) const fn guard_size(class: u8) -> usize {
-    if stack_size(class) < LARGE_STACK { GUARD } else { LARGE_GUARD }
+pub(crate) fn guard_size(class: u8) -> usize {
+    sizes(class, page_size()).1
 }
 
 /// Bytes of the slot of a stack of `class`, guard included.
 #[inline]
-pub(crate) const fn slot_size(class: u8) -> usize {
-    guard_size(class) + stack_size(class)
+pub(crate) fn slot_size(class: u8) -> usize {
+    let (stack, guard) = sizes(class, page_size());
+    stack + guard
+}
+
+/// Returns the bytes of a stack of `class` and of its guard, for pages of `page` bytes.
+#[inline]
+fn sizes(class: u8, page: usize) -> (usize, usize) {
+    let stack = (MIN_STACK << class).max(page);
+    let large_guard = ((LARGE_GUARD + page - 1) & !(page - 1)) | page;
+    (stack, if stack < LARGE_STACK { page } else { large_guard })
+}
+
+/// Checks that a fiber can get a stack of `class`. The stack is kept for the first one.
+pub(crate) fn check(class: u8) -> std::io::Result<()> {
+    let mut cache = StackCache::new(false);
+    cache.take(class).map(|stack| cache.give(stack))
 }
 
 /// One guarded stack. It is a value without a destructor: it comes from a [`StackCache`] and goes
@@ -99,13 +115,14 @@ pub(crate) const fn slot_size(class: u8) -> usize {
 #[derive(Debug)]
 pub(crate) struct FiberStack(NonZeroUsize);
 
-const PAGE: usize = 4096;
+/// Every page size is a multiple of this.
+const MIN_PAGE: usize = 4096;
 const LINE: usize = 64;
-const _: () = assert!(CLASSES <= LINE && COLOURS * LINE < PAGE);
+const _: () = assert!(CLASSES <= LINE && COLOURS * LINE < MIN_PAGE);
 
 impl FiberStack {
     fn new(low: NonZeroUsize, class: u8, colour: usize) -> Self {
-        assert!(low.get().is_multiple_of(PAGE), "the slot at {low:#x} does not begin on a page");
+        assert!(low.get().is_multiple_of(MIN_PAGE), "the slot at {low:#x} does not begin on a page");
         let top = low.get() + slot_size(class) - colour % COLOURS * LINE;
         FiberStack(NonZeroUsize::new(top | usize::from(class)).expect("a slot lies above address zero"))
     }
@@ -113,7 +130,7 @@ impl FiberStack {
     /// Where the slot begins.
     #[inline]
     fn low(&self) -> usize {
-        self.top().next_multiple_of(PAGE) - self.size()
+        self.top().next_multiple_of(MIN_PAGE) - self.size()
     }
 
     /// The slot's size class.

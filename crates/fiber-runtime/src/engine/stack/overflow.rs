@@ -10,7 +10,6 @@ use std::io;
 use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::GUARD;
 use crate::engine::scheduler::worker;
 use crate::spin::Spin;
 use crate::sys;
@@ -83,7 +82,7 @@ impl AlternateStack {
             return AlternateStack { installed: None };
         };
         let stack = libc::stack_t {
-            ss_sp: (low + GUARD) as *mut libc::c_void,
+            ss_sp: (low + sys::page_size()) as *mut libc::c_void,
             ss_flags: 0,
             ss_size: ALTERNATE_STACK,
         };
@@ -119,9 +118,9 @@ pub(crate) fn restore_alternate_stack() {
 
 /// A new alternate stack, with a guard below it.
 fn map() -> io::Result<usize> {
-    let low = sys::map_reserve(GUARD + ALTERNATE_STACK)?;
+    let low = sys::map_reserve(sys::page_size() + ALTERNATE_STACK)?;
     // SAFETY: mapped just now, and not used yet.
-    unsafe { sys::protect_none(low, GUARD) }?;
+    unsafe { sys::protect_none(low, sys::page_size()) }?;
     Ok(low)
 }
 

@@ -9,12 +9,34 @@ use crate::Runtime;
 
 #[test]
 fn classes_cover_what_is_asked_for() {
+    let stack_size = |class| sizes(class, MIN_PAGE).0;
     assert_eq!(stack_size(class_of(0)), MIN_STACK);
     assert_eq!(stack_size(class_of(MIN_STACK)), MIN_STACK);
     assert_eq!(stack_size(class_of(MIN_STACK + 1)), 2 * MIN_STACK);
     assert_eq!(stack_size(class_of(64 << 10)), 64 << 10);
     assert_eq!(stack_size(class_of(usize::MAX)), MAX_STACK);
     assert_eq!(usize::from(class_of(usize::MAX)), CLASSES - 1);
+}
+
+#[test]
+fn stacks_and_guards_are_whole_pages_of_any_size() {
+    let kib = |bytes: usize, page: usize| {
+        let (stack, guard) = sizes(class_of(bytes << 10), page << 10);
+        (stack >> 10, guard >> 10)
+    };
+    assert_eq!([4, 16, 64].map(|page| kib(16, page)), [(16, 4), (16, 16), (64, 64)]);
+    assert_eq!([4, 16, 64].map(|page| kib(1024, page)), [(1024, 68), (1024, 80), (1024, 192)]);
+}
+
+#[test]
+fn stacks_and_guards_begin_on_the_pages_of_this_machine() {
+    let mut cache = StackCache::new(false);
+    let stacks = [0, 0, 0, 6, 6, 6].map(|class| cache.take(class).unwrap());
+    for stack in stacks {
+        let ends = [stack.guard().start, stack.guard().end, stack.low() + stack.size()];
+        assert_eq!(ends.map(|end| end % page_size()), [0; 3], "{stack:?}");
+        cache.give(stack);
+    }
 }
 
 #[test]
@@ -54,8 +76,8 @@ fn each_of_many_new_stacks_has_its_whole_guard() {
     let stacks: Vec<FiberStack> = (0..400).map(|_| cache.take(class_of(4 << 20)).unwrap()).collect();
     for stack in stacks {
         let guard = stack.guard();
-        assert_eq!(guard.len(), LARGE_GUARD);
-        assert!(is_readable(guard.end) && !guard.step_by(PAGE).any(is_readable), "{stack:?}");
+        assert!(guard.len() >= LARGE_GUARD);
+        assert!(is_readable(guard.end) && !guard.step_by(page_size()).any(is_readable), "{stack:?}");
         cache.give(stack);
     }
 }

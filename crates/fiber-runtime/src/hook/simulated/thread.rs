@@ -10,7 +10,7 @@ use libc::{c_char, c_int, c_void, pthread_attr_t, pthread_t};
 use super::{refuse, with_active};
 use crate::engine::fiber::{JoinHandle, foreign, shielded, thread_locals};
 use crate::engine::scheduler::simulated::StdLevel;
-use crate::engine::stack::{GUARD, MAX_STACK};
+use crate::engine::stack::MAX_STACK;
 use crate::hook::libc_symbol::LibcSymbol;
 use crate::spawning::FiberBuilder;
 
@@ -158,7 +158,7 @@ unsafe extern "C" fn pthread_attr_getguardsize(
     unsafe {
         let error = std::mem::transmute::<*const c_void, Get>(get)(attributes, bytes);
         if error == 0 && with_active(|sim, _| sim.std_level) == Some(StdLevel::Threads) {
-            *bytes = (*bytes).max(GUARD);
+            *bytes = (*bytes).max(crate::sys::page_size());
         }
         error
     }
