@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 
 use common::{Flag, numbers};
 use fiber_runtime::sync::Mutex;
-use fiber_runtime::trace::FiberSubscriber;
 use fiber_runtime::{FiberBuilder, Runtime, time};
 use tracing::{info, info_span};
 
@@ -30,10 +29,7 @@ fn main() -> ExitCode {
             Flag { name: "--clients", default: 20, help: "how many connections" },
         ],
     );
-    let subscriber = tracing_subscriber::fmt().with_writer(std::io::stderr).finish();
-    if tracing::subscriber::set_global_default(FiberSubscriber::new(subscriber)).is_err() {
-        eprintln!("there is a subscriber already");
-    }
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     match run(Duration::from_secs(seconds), clients) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -1,11 +1,13 @@
 //! `tracing` spans that belong to the fiber that entered them.
 //!
 //! A subscriber keeps the spans that are entered per *thread*, and a worker's fibers share its
-//! thread. A fiber that waits inside a span would leave the span open for the next fiber, and close
-//! the wrong one later. [`FiberSubscriber`] stands between `tracing` and a subscriber and
+//! thread. With the feature `hook`, each fiber is a thread of its own for `tracing-subscriber`. So
+//! `tracing_subscriber::fmt().init()` is enough, and `span.enter()` across a wait is right.
+//!
+//! [`FiberSubscriber`] is for the other cases: a program without that feature or without symbols,
+//! and a subscriber or layer with thread-locals of its own, such as `tracing-opentelemetry`. It
 //! remembers, per fiber, what is entered: when the fiber leaves its worker the spans are exited,
-//! innermost first, and when it is back they are entered again. Code inside knows nothing of it;
-//! `span.enter()` across a wait is right in a fiber.
+//! innermost first, and when it is back they are entered again.
 //!
 //! ```
 //! use tracing_subscriber::layer::SubscriberExt;

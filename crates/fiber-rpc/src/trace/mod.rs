@@ -25,9 +25,8 @@
 //! - A malformed context is ignored and counted ([`ServerTracing::malformed`]).
 //! - With a [`SpanSink`], an exporter gets the spans as data instead of `tracing`. [`PassContext`]
 //!   records nothing, and only sends the context along.
-//! - Spans stay with their fiber if the subscriber is a
-//!   [`FiberSubscriber`](fiber_runtime::trace::FiberSubscriber). A new fiber has neither span nor
-//!   context; [`carry`] copies both.
+//! - Spans [stay with their fiber](fiber_runtime::trace). A new fiber has neither span nor context;
+//!   [`carry`] copies both.
 
 mod sink;
 mod spans;

@@ -10,6 +10,8 @@ mod common;
 mod blocking_waits;
 mod dump;
 mod metrics;
+#[cfg(feature = "hook")]
+mod plain_subscriber;
 mod process;
 mod signal;
 mod stack_usage;

@@ -165,9 +165,11 @@ impl Worker {
         unwinding::locate();
         #[cfg(feature = "hook")]
         crate::sys::remember_thread_blocks();
+        // A subscriber finds the spans of the thread by the thread-locals that are set aside next.
+        let spans = spans::leave_thread();
         #[cfg(feature = "hook")]
         self.set_thread_locals_aside();
-        Entered { worker: self, _spans: spans::leave_thread() }
+        Entered { worker: self, _spans: spans }
     }
 
     /// Calls `body` with the worker the calling thread drives, if it does.

@@ -1,5 +1,5 @@
-//! Thread-locals of libraries that each fiber has for itself: tokio's, and those by which `std`,
-//! `crossbeam-channel` and `futures` wait.
+//! Thread-locals of libraries that each fiber has for itself: tokio's, those by which `std`,
+//! `crossbeam-channel` and `futures` wait, and that by which `tracing-subscriber` finds the spans.
 //!
 //! A blocking client that is made of an asynchronous one (`postgres`, `reqwest::blocking`) runs
 //! `block_on` of a tokio runtime in each call. tokio notes in thread-locals which runtime the
@@ -33,7 +33,7 @@
 //! bytes are restored. A fiber that never touches such a thread-local pays nothing, and what other
 //! libraries register goes to libc.
 //!
-//! Every thread-local on the list but three ([`WITHOUT_DESTRUCTOR`], [`NUMBER`]) has a destructor
+//! Every thread-local on the list but four ([`WITHOUT_DESTRUCTOR`], [`NUMBER`]) has a destructor
 //! and is only reached through `LocalKey::with`, which registers it before the first use. So this
 //! module notices each of them before it is changed.
 //!
@@ -54,9 +54,9 @@
 //!
 //! So the list names thread-locals, not crates, and gives the reason for each; see [`KNOWN`]. They
 //! were looked at in tokio 1.54, std 1.95, crossbeam-channel 0.5, futures-executor 0.3, async-io
-//! 2.7 and event-listener 5.4. A thread-local that a later version of tokio adds is shared by the
-//! fibers of a worker, as all others are, and `tests/libraries` fails until it has been reviewed.
-//! `task_local!` makes thread-locals of the crate that calls it, which are shared.
+//! 2.7, event-listener 5.4 and thread_local 1.1. A thread-local that a later version of tokio adds
+//! is shared by the fibers of a worker, as all others are, and `tests/libraries` fails until it has
+//! been reviewed. `task_local!` makes thread-locals of the crate that calls it, which are shared.
 //!
 //! # What is more than bytes
 //! Waits by `std::thread::park` need a handle of the thread for each fiber ([`handle`]), and
@@ -121,8 +121,13 @@ const KNOWN: &[&str] = &[
     "futures_executor::local_pool::CURRENT_THREAD_NOTIFY",
     "async_io::driver::block_on::CACHE",
     "event_listener::InnerListener::wait_internal::PARKER",
+    // The number under which the crate `thread_local` keeps the values of a thread, such as the
+    // entered spans of `tracing-subscriber`. It is only ever copied out. Dropping the guard frees
+    // the number, and whoever gets it next inherits the values.
+    "thread_local::thread_id::THREAD_GUARD",
     WITHOUT_DESTRUCTOR[0],
     WITHOUT_DESTRUCTOR[1],
+    WITHOUT_DESTRUCTOR[2],
     // The context through which a channel finds the thread that waits for it. Channels get counted
     // references to its contents, never its address. Dropping it gives up one reference.
     CHANNELS[0],
@@ -131,11 +136,14 @@ const KNOWN: &[&str] = &[
     NUMBER,
 ];
 
-/// Entries of [`KNOWN`] that have no destructor. Each is a `Cell<bool>` that says whether the
-/// thread is in `block_on`. It is true only in a fiber that has created another thread-local of the
-/// same library, or is about to, and [`Private::begin`] then gives the flag to that fiber.
-const WITHOUT_DESTRUCTOR: [&str; 2] =
-    ["futures_executor::enter::ENTERED", "async_io::driver::block_on::IO_POLLING"];
+/// Entries of [`KNOWN`] that have no destructor: two flags that say whether the thread is in
+/// `block_on`, and a number. Each is set only in a fiber that has created another thread-local of
+/// the same library, or is about to, and [`Private::begin`] then gives the value to that fiber.
+const WITHOUT_DESTRUCTOR: [&str; 3] = [
+    "futures_executor::enter::ENTERED",
+    "async_io::driver::block_on::IO_POLLING",
+    "thread_local::thread_id::THREAD",
+];
 
 /// Entries of [`KNOWN`] that belong to channels: see [`channel`].
 const CHANNELS: [&str; 2] = [
