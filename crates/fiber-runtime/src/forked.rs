@@ -57,6 +57,7 @@ unsafe extern "C" fn forget() {
     #[cfg(feature = "hook")]
     unsafe {
         crate::hook::futex::forget();
+        crate::engine::fiber::lock_marks::forget();
         crate::hook::socket::accept::forget();
     }
 }

@@ -1,7 +1,8 @@
 //! libc's own definition of a function that is defined here as well.
 //!
 //! A call by name reaches the hook. `dlsym(RTLD_NEXT)` finds libc's definition once, at the first
-//! call. That may allocate, so a function that an allocator calls must not be reached in this way.
+//! call. That may allocate, so the hook of a function that an allocator calls must expect to be
+//! entered again.
 //! A statically linked program has no second definition to find.
 
 use std::ffi::{CStr, c_void};
@@ -42,6 +43,14 @@ impl LibcSymbol {
             errno::set(before);
             self.found.store(found, Ordering::Relaxed);
         }
+        (!found.is_null()).then_some(found.cast_const())
+    }
+
+    /// Returns what an earlier call of [`address`](Self::address) has found.
+    #[cfg(not(target_feature = "crt-static"))]
+    #[inline]
+    pub(crate) fn found(&self) -> Option<*const c_void> {
+        let found = self.found.load(Ordering::Relaxed);
         (!found.is_null()).then_some(found.cast_const())
     }
 

@@ -149,6 +149,8 @@ mod libc_symbol;
 #[cfg(feature = "hook")]
 mod lock;
 #[cfg(all(feature = "hook", not(target_feature = "crt-static")))]
+mod mutex;
+#[cfg(all(feature = "hook", not(target_feature = "crt-static")))]
 mod name;
 #[cfg(all(feature = "hook", feature = "sim", not(target_feature = "crt-static")))]
 mod opening;

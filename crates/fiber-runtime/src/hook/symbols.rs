@@ -40,6 +40,8 @@ pub(super) static TABLE: &[&[Symbol]] = &[
     super::futex::symbols::SYMBOLS,
     #[cfg(not(target_feature = "crt-static"))]
     super::condition::symbols::SYMBOLS,
+    #[cfg(not(target_feature = "crt-static"))]
+    super::mutex::symbols::SYMBOLS,
     super::process::symbols::SYMBOLS,
     super::lock::symbols::SYMBOLS,
     #[cfg(not(target_feature = "crt-static"))]

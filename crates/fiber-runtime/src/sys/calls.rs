@@ -535,3 +535,12 @@ pub(crate) fn thread_id() -> i32 {
     // SAFETY: takes no arguments and does not fail.
     unsafe { syscall6(libc::SYS_gettid, 0, 0, 0, 0, 0, 0) as i32 }
 }
+
+/// Returns the ID of the clock that counts the CPU time of a thread of this process.
+#[cfg(any(feature = "diagnostics", feature = "hook"))]
+pub(crate) fn cpu_clock(thread: i32) -> libc::clockid_t {
+    // The ID consists of the complement of the thread ID and of these bits, which select the
+    // scheduler's clock for one thread.
+    const PER_THREAD_SCHEDULED: i32 = 0b110;
+    !thread << 3 | PER_THREAD_SCHEDULED
+}

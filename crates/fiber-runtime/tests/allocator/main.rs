@@ -5,6 +5,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod mutex;
 mod no_yield;
 mod steady_state;
 
@@ -22,6 +23,7 @@ unsafe impl GlobalAlloc for Observed {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         steady_state::count_allocation();
         no_yield::wait_in_allocation();
+        mutex::lock_in_allocation();
         // SAFETY: the caller's promise is `System`'s.
         unsafe { System.alloc(layout) }
     }

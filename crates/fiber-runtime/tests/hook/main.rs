@@ -6,6 +6,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod c_locks;
 mod descriptor_abuse;
 mod descriptors;
 mod differential;

@@ -10,3 +10,4 @@ mod common;
 
 mod libraries;
 mod other_stack;
+mod sqlite;

@@ -64,10 +64,7 @@ fn is_asleep(thread: i32) -> Option<bool> {
 }
 
 fn used(thread: i32) -> Option<Duration> {
-    // The ID of a thread's CPU clock consists of the complement of the thread ID and of these bits,
-    // which select the scheduler's clock for one thread.
-    const PER_THREAD_SCHEDULED: i32 = 0b110;
-    let clock = !thread << 3 | PER_THREAD_SCHEDULED;
+    let clock = crate::sys::cpu_clock(thread);
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the kernel writes the time, or refuses the clock.
     let result = unsafe { libc::clock_gettime(clock, &mut time) };

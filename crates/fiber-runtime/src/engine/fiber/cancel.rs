@@ -119,6 +119,9 @@ const SPANNED: u8 = 8;
 /// The fiber has thread-locals of its own, which its extras swap at each switch.
 #[cfg(feature = "hook")]
 const PRIVATE: u8 = 32;
+/// The fiber may hold locks of C libraries, which a switch sets aside.
+#[cfg(feature = "hook")]
+const LOCKS: u8 = 64;
 /// The fiber does not yield. See [`super::hold`].
 const HELD: u8 = 128;
 /// The fiber has low priority, and so yields in another way.
@@ -181,6 +184,22 @@ impl Flags {
     #[cfg(feature = "hook")]
     pub(crate) fn is_private(&self) -> bool {
         self.0.load(Ordering::Relaxed) & PRIVATE != 0
+    }
+
+    /// Records whether the fiber may hold locks of C libraries. Only the fiber itself calls this.
+    #[cfg(feature = "hook")]
+    pub(super) fn set_locks(&self, has_locks: bool) {
+        if has_locks {
+            self.0.fetch_or(LOCKS, Ordering::Relaxed);
+        } else {
+            self.0.fetch_and(!LOCKS, Ordering::Relaxed);
+        }
+    }
+
+    #[cfg(feature = "hook")]
+    #[inline(always)]
+    pub(super) fn has_locks(&self) -> bool {
+        self.0.load(Ordering::Relaxed) & LOCKS != 0
     }
 
     /// Shields the fiber, and returns false if it was shielded already. Only the fiber itself calls

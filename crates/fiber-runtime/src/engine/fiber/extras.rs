@@ -38,6 +38,9 @@ pub(crate) struct Extras {
     pub(super) deferred: Cell<bool>,
     #[cfg(feature = "hook")]
     pub(crate) thread_locals: Private,
+    /// The locks of C libraries that the fiber holds while it is suspended.
+    #[cfg(feature = "hook")]
+    pub(super) locks: Cell<Vec<usize>>,
     trackers: Cell<Trackers>,
     /// Counts the fiber at its worker until it starts. It is set only if the worker was chosen by
     /// its load.

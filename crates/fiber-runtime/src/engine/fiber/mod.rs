@@ -9,6 +9,8 @@
 //!   [`sleep`] ends the sleeps of other libraries, and [`foreign`] has the simulated waits of libc.
 //! - [`hold`] keeps other fibers from its worker, and [`plain_calls`] switches its hooks off.
 //!   [`run_timer`] measures how long it keeps the worker.
+//! - `held_locks` lists the locks of C libraries that it holds, and `lock_marks` shows them to
+//!   others.
 //! - [`extras`]: state that few fibers have: [`priority`], [`local`], [`spans`] and
 //!   [`thread_locals`].
 
@@ -20,9 +22,15 @@ pub(crate) mod extras;
 pub(crate) mod foreign;
 pub(crate) mod group;
 pub(crate) mod header;
+#[cfg(feature = "hook")]
+#[cfg_attr(target_feature = "crt-static", allow(dead_code, reason = "locks have no hooks there"))]
+pub(crate) mod held_locks;
 mod hold;
 mod join;
 mod local;
+#[cfg(feature = "hook")]
+#[cfg_attr(target_feature = "crt-static", allow(dead_code, reason = "locks have no hooks there"))]
+pub(crate) mod lock_marks;
 pub(crate) mod park;
 pub(crate) mod plain_calls;
 mod priority;

@@ -35,15 +35,25 @@ fn switch(fiber: &Header, reason: Suspend) {
 
 /// Switches as [`switch`] does, for a fiber that may have to leave its tracing spans meanwhile.
 fn switch_with_extras(fiber: &Header, reason: Suspend) {
-    if let Some(extras) = fiber.extras.get() {
-        extras.leave();
-    }
+    leave_extras(fiber);
     let runs = Worker::with_current(Worker::pause_timing).flatten();
     switch(fiber, reason);
     if runs.is_some() {
         Worker::with_current(|worker| worker.resume_timing(runs));
     }
     enter_extras(fiber);
+}
+
+/// Sets aside what the fiber must not leave to the next one.
+#[inline(always)]
+fn leave_extras(fiber: &Header) {
+    if let Some(extras) = fiber.extras.get() {
+        extras.leave();
+    }
+    #[cfg(feature = "hook")]
+    if fiber.flags.has_locks() {
+        super::held_locks::leave(fiber);
+    }
 }
 
 /// A function that a simulation calls on the stack of a suspended fiber.
@@ -60,6 +70,10 @@ fn enter_extras(fiber: &Header) {
             (visitor.as_mut().0)();
             (*fiber.yielder.get()).suspend(Suspend::Park);
         }
+    }
+    #[cfg(feature = "hook")]
+    if fiber.flags.has_locks() {
+        super::held_locks::enter(fiber);
     }
     extras.enter();
 }
@@ -249,9 +263,7 @@ fn yield_in(
 ) {
     // The spans are left first. A subscriber that learns of this may wait, and a fiber that is
     // already in a queue must not be woken.
-    if let Some(extras) = fiber.extras.get() {
-        extras.leave();
-    }
+    leave_extras(fiber);
     let runs = worker.pause_timing();
     if queue(worker, fiber) {
         fiber.label.set(label);

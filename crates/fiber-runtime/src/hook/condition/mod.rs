@@ -9,8 +9,6 @@
 //!
 //! A semaphore may be posted by a signal handler, which must not use such a queue. So a fiber polls
 //! the semaphore with back-off.
-//!
-//! Mutexes are not hooked, because global allocators wait for them.
 
 pub(super) mod symbols;
 
@@ -21,7 +19,7 @@ use libc::{c_int, clockid_t, pthread_cond_t, pthread_mutex_t, sem_t, timespec};
 use super::futex::{self, Ended};
 use crate::engine::fiber::{foreign, shielded};
 use crate::hook::backoff;
-use crate::hook::time;
+use crate::hook::{mutex, time};
 use crate::net::op::Stop;
 use crate::sys::errno;
 
@@ -43,29 +41,22 @@ unsafe fn wait(
     let mut released = 0;
     let release = || {
         // SAFETY: the caller meets this function's conditions.
-        released = unsafe { libc::pthread_mutex_unlock(mutex) };
+        released = unsafe { mutex::unlock_for_wait(mutex) };
         released == 0
     };
     let ended = foreign::wait(
         "pthread_cond_wait",
         foreign::Kind::Event,
         Some(futex::queue_of(condition.addr())),
-        || futex::wait_for_signal(condition.addr(), release, end),
+        || futex::wait_for_signal(condition.addr(), release, Some(end)),
     );
     if released != 0 {
         return released;
     }
-    // A fiber of this worker may hold the mutex, so the thread must not block.
-    let locked = poll("pthread_mutex_lock", || {
-        // SAFETY: the caller meets this function's conditions.
-        Some(unsafe { libc::pthread_mutex_trylock(mutex) }).filter(|&error| error != libc::EBUSY)
-    });
-    match locked {
-        Ok(0) if ended == Ended::TimedOut && deadline == Some(end) => libc::ETIMEDOUT,
-        Ok(error) => error,
-        // SAFETY: the caller meets this function's conditions. Nothing ends the polling early
-        // behind the shield.
-        Err(_) => unsafe { libc::pthread_mutex_lock(mutex) },
+    // SAFETY: the caller meets this function's conditions.
+    match unsafe { mutex::lock_after_wait(mutex) } {
+        0 if ended == Ended::TimedOut && deadline == Some(end) => libc::ETIMEDOUT,
+        error => error,
     }
 }
 

@@ -45,6 +45,8 @@ use parker::Reason;
 #[cfg(not(target_feature = "crt-static"))]
 pub(super) use simulated::queue_of;
 use slices::Futex;
+#[cfg(not(target_feature = "crt-static"))]
+pub(super) use slices::after;
 
 use crate::engine::fiber::thread_locals::Parking;
 use crate::engine::fiber::{park, thread_locals, unwinding};
@@ -305,18 +307,22 @@ pub(super) fn waits_for_a_queue() -> bool {
 }
 
 /// Whether the caller is in a fiber that may give its worker back.
-fn may_park() -> bool {
+pub(super) fn may_park() -> bool {
     crate::hook::is_cooperative()
         && Worker::with_current_fiber(|_, fiber| !(fiber.flags.is_held() || unwinding::keeps_worker()))
             == Some(true)
         && !thread_locals::thread_owns_a_lock()
 }
 
-/// Waits for a [`signal`] to `address`. The caller holds the lock of a condition, which `release`
-/// unlocks, returning whether it has succeeded. Only a fiber that may yield calls this.
+/// Waits for a [`signal`] to `address`, if `must_wait` returns true. That function is called once
+/// no signal can be missed. Only a fiber that may yield calls this.
 #[cfg(not(target_feature = "crt-static"))]
-pub(super) fn wait_for_signal(address: usize, release: impl FnOnce() -> bool, deadline: Instant) -> Ended {
-    bucket_of(address).wait_after(address, release, Some(deadline))
+pub(super) fn wait_for_signal(
+    address: usize,
+    must_wait: impl FnOnce() -> bool,
+    deadline: Option<Instant>,
+) -> Ended {
+    bucket_of(address).wait_after(address, must_wait, deadline)
 }
 
 /// Wakes up to `count` fibers that wait for a signal to `address`.

@@ -78,7 +78,7 @@ impl Futex {
 }
 
 /// The time of `clock` in `nanos` from now.
-pub(super) fn after(nanos: i64, clock: clockid_t) -> timespec {
+pub(crate) fn after(nanos: i64, clock: clockid_t) -> timespec {
     let mut time = timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the timespec lives through the call, which does not block. These clocks exist.
     unsafe { libc::clock_gettime(clock, &raw mut time) };
