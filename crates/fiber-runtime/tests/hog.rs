@@ -341,6 +341,25 @@ fn without_a_subscriber_a_blocked_worker_is_reported_on_standard_error_once() {
 }
 
 #[test]
+fn without_a_subscriber_a_long_computation_is_reported_on_standard_error() {
+    const TEST: &str = "without_a_subscriber_a_long_computation_is_reported_on_standard_error";
+    if std::env::var_os(CHILD).is_none() {
+        let text = in_child(TEST);
+        let line = text.lines().find(|line| line.starts_with("fiber-runtime: ")).expect(&text);
+        assert!(line.contains("with a computation") && line.contains("yield_now"), "{line}");
+        return;
+    }
+    let runtime = common::start(Runtime::builder().workers(1).hog_limit(Duration::from_millis(250))).unwrap();
+    let handle = runtime.handle();
+    runtime.block_on(|| while handle.metrics().total().hogs == 0 {});
+    // The monitor counts before it writes, and makes its next report only after that.
+    let (mut ours, theirs) = UnixStream::pair().unwrap();
+    runtime.spawn(move || fiber_runtime::hook::disabled(|| ours.read(&mut [0; 8])).unwrap()).detach();
+    wait_for("the next report", || runtime.metrics().total().hogs > 1);
+    drop(theirs);
+}
+
+#[test]
 fn a_fiber_whose_thread_gets_no_processor_is_not_reported() {
     const LIMIT: Duration = Duration::from_millis(5);
     let (runtime, reports) = watched(1, LIMIT);

@@ -23,7 +23,7 @@
 //! It is reported again when it has gone on for ten times as long. Stacks are read only for the
 //! callback and for subscribers to `DEBUG`. A program without a `tracing` subscriber and without a
 //! callback gets a line on standard error when a system call blocks a worker for a tenth of a
-//! second, at most every ten minutes.
+//! second, or a computation holds it for a fifth, at most every ten minutes.
 //!
 //! What to do: call [`yield_now`](crate::yield_now) in long loops, or run the work in
 //! [`offload`](crate::offload). Other workers take the un-started fibers that are queued behind a

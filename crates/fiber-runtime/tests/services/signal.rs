@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::common::{in_millis, on_fibers, wait_for};
@@ -156,4 +157,26 @@ fn a_child_process_does_not_inherit_the_handler() {
         let status = child.wait_until(Some(in_millis(30_000))).unwrap();
         assert_eq!(std::os::unix::process::ExitStatusExt::signal(&status), Some(Signal::QUIT.as_raw()));
     });
+}
+
+#[test]
+fn a_thread_gets_a_signal_and_stops_the_runtime_while_the_only_worker_computes() {
+    static MAY_END: AtomicBool = AtomicBool::new(false);
+
+    if !crate::common::child::alone() {
+        return;
+    }
+    let signals = Signals::new([Signal::TERMINATE]).unwrap();
+    let runtime = crate::common::runtime(1);
+    let compute = || {
+        Signal::TERMINATE.raise().unwrap();
+        while !MAY_END.load(Ordering::SeqCst) {
+            std::hint::spin_loop();
+        }
+    };
+    runtime.spawn(compute).detach();
+    assert_eq!(signals.wait().unwrap(), Signal::TERMINATE);
+    let report = runtime.stop(Duration::from_millis(10));
+    MAY_END.store(true, Ordering::SeqCst);
+    assert!(!report.is_clean(), "{report}");
 }

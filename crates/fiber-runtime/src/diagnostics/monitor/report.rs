@@ -15,6 +15,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 const STDERR_INTERVAL: Duration = Duration::from_secs(600);
 /// A worker that is blocked for less is not worth a line on standard error.
 const STDERR_LIMIT: Duration = Duration::from_millis(100);
+/// A computation that has used less CPU time is not worth a line on standard error.
+const STDERR_CPU_LIMIT: Duration = Duration::from_millis(200);
 /// The names of functions are dropped after this time without use. They take memory, and further
 /// modules may have been loaded meanwhile.
 const SYMBOLS_KEPT: Duration = Duration::from_secs(60);
@@ -120,15 +122,22 @@ impl Reporter {
 
     /// Writes to standard error why a program without a subscriber makes no progress.
     fn print(&mut self, report: &HogReport) {
-        let Some(call) = &report.blocked_in else { return };
-        if report.held < STDERR_LIMIT || !is_due(self.last_line, STDERR_INTERVAL) {
+        let is_long = match report.blocked_in {
+            Some(_) => report.held >= STDERR_LIMIT,
+            None => report.processor >= Some(STDERR_CPU_LIMIT),
+        };
+        if !is_long || !is_due(self.last_line, STDERR_INTERVAL) {
             return;
         }
         self.last_line = Some(Instant::now());
         let name = report.name.as_ref().map(|name| format!(" '{name}'")).unwrap_or_default();
+        let (cause, advice) = match &report.blocked_in {
+            Some(call) => (format!("in the system call {call}"), ADVICE),
+            None => ("with a computation".to_owned(), COMPUTATION_ADVICE),
+        };
         eprintln!(
-            "fiber-runtime: fiber #{}{name} has blocked worker {} of '{}' for {} ms in the system call {call}, and the \
-             worker's other fibers wait. {ADVICE}.",
+            "fiber-runtime: fiber #{}{name} has blocked worker {} of '{}' for {} ms {cause}, and the worker's other \
+             fibers wait. {advice}.",
             report.fiber,
             report.worker,
             report.runtime,
@@ -137,6 +146,8 @@ impl Reporter {
     }
 }
 
+/// Advice for code that computes.
+const COMPUTATION_ADVICE: &str = "Call `yield_now` in long loops, or run them in `fiber_runtime::offload`";
 /// Advice for users of a library that blocks.
 const ADVICE: &str = "Run the call that blocks in `fiber_runtime::offload`";
 
@@ -146,9 +157,7 @@ fn is_due(last: Option<Instant>, interval: Duration) -> bool {
 
 fn warn(report: &HogReport, suppressed: u64) {
     let cause = match &report.blocked_in {
-        None => {
-            "it computes. Call `yield_now` in long loops, or run them in `fiber_runtime::offload`".to_owned()
-        }
+        None => format!("it computes. {COMPUTATION_ADVICE}"),
         Some(call) => format!("it is blocked in the system call {call}. {ADVICE}"),
     };
     tracing::warn!(
