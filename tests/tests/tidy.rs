@@ -183,7 +183,9 @@ fn unsafe_code_outside_its_three_crates_only_starts_a_runtime() {
     for source in sources().into_iter().filter(outside).filter(|source| source.path != "tests/tests/tidy.rs")
     {
         for (number, line) in source.code() {
-            let starts_a_runtime = line.matches("unsafe").count() == 1 && line.contains(".start() }");
+            let is_entry = [".start() }", "{ Sim::with_seed(", "{ Explorer::with_seeds("];
+            let starts_a_runtime =
+                line.matches("unsafe").count() == 1 && is_entry.iter().any(|entry| line.contains(entry));
             if !starts_a_runtime && forms.iter().any(|form| line.contains(form)) {
                 complaints.push(format!("{}:{number}: {}", source.path, line.trim()));
             }

@@ -33,7 +33,8 @@ fn main() -> Result<(), Failure> {
     // SAFETY: no fiber waits while it uses a thread-local.
     let runtime = unsafe { Runtime::builder().hog_limit(Duration::ZERO).start() }?;
     let calls = runtime.block_on(|| call_through_a_pool(&[100, 10_000_000, 100_000_000]))?;
-    let states = Sim::new(1).run(watch_a_channel)?;
+    // SAFETY: as above.
+    let states = unsafe { Sim::with_seed(1) }.run(watch_a_channel)?;
     for line in calls.iter().chain(&states) {
         println!("{line}");
     }

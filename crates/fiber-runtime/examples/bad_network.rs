@@ -29,7 +29,8 @@ fn main() -> ExitCode {
         ],
     );
     for seed in first..first.saturating_add(seeds) {
-        let balance = Sim::new(seed).run(|| simulate(fixed != 0));
+        // SAFETY: no fiber waits while it uses a thread-local.
+        let balance = unsafe { Sim::with_seed(seed) }.run(|| simulate(fixed != 0));
         if balance != DEPOSITS {
             println!("seed {seed}: the balance is {balance} after {DEPOSITS} deposits");
             return ExitCode::FAILURE;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_rpc::tls::ClientTls;
+use fiber_runtime::sync::channel;
 use fiber_runtime::{Builder, Runtime};
 use kv_protocol::command::{Change, NodeStatus, ReadMode, Reply, ScanPage};
 
@@ -79,9 +80,14 @@ impl BlockingClerk {
         self
     }
 
-    /// Runs an operation of the clerk in a fiber. The condition of
-    /// [`Builder::start`](fiber_runtime::Builder::start) on thread-locals holds for it.
+    /// Runs `operation` in a fiber. By the feature `unsafe-run`, the program promises the condition
+    /// of [`Builder::start`](fiber_runtime::Builder::start) for every such operation.
+    #[cfg(feature = "unsafe-run")]
     pub fn run<T: Send + 'static>(&self, operation: impl FnOnce(&Clerk) -> T + Send + 'static) -> T {
+        self.in_fiber(operation)
+    }
+
+    fn in_fiber<T: Send + 'static>(&self, operation: impl FnOnce(&Clerk) -> T + Send + 'static) -> T {
         let clerk = self.clerk.clone();
         self.runtime.block_on(move || operation(&clerk))
     }
@@ -92,7 +98,7 @@ impl BlockingClerk {
     /// As there.
     pub fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>, ClerkError> {
         let key = key.into();
-        self.run(|clerk| clerk.get(key))
+        self.in_fiber(|clerk| clerk.get(key))
     }
 
     /// See [`Clerk::put`].
@@ -102,7 +108,7 @@ impl BlockingClerk {
     pub fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<u64, ClerkError> {
         let key = key.into();
         let value = value.into();
-        self.run(|clerk| clerk.put(key, value))
+        self.in_fiber(|clerk| clerk.put(key, value))
     }
 
     /// See [`Clerk::append`].
@@ -112,7 +118,7 @@ impl BlockingClerk {
     pub fn append(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<u64, ClerkError> {
         let key = key.into();
         let value = value.into();
-        self.run(|clerk| clerk.append(key, value))
+        self.in_fiber(|clerk| clerk.append(key, value))
     }
 
     /// See [`Clerk::delete`].
@@ -120,7 +126,7 @@ impl BlockingClerk {
     /// # Errors
     /// As there.
     pub fn delete(&self, keys: Vec<Bytes>) -> Result<u64, ClerkError> {
-        self.run(|clerk| clerk.delete(keys))
+        self.in_fiber(|clerk| clerk.delete(keys))
     }
 
     /// See [`Clerk::compare_and_swap`].
@@ -135,7 +141,7 @@ impl BlockingClerk {
     ) -> Result<(bool, Option<Bytes>), ClerkError> {
         let key = key.into();
         let value = value.into();
-        self.run(|clerk| clerk.compare_and_swap(key, expected, value))
+        self.in_fiber(|clerk| clerk.compare_and_swap(key, expected, value))
     }
 
     /// See [`Clerk::increment`].
@@ -144,7 +150,7 @@ impl BlockingClerk {
     /// As there.
     pub fn increment(&self, key: impl Into<Bytes>, delta: i64) -> Result<i64, ClerkError> {
         let key = key.into();
-        self.run(move |clerk| clerk.increment(key, delta))
+        self.in_fiber(move |clerk| clerk.increment(key, delta))
     }
 
     /// See [`Clerk::put_for`].
@@ -159,7 +165,7 @@ impl BlockingClerk {
     ) -> Result<u64, ClerkError> {
         let key = key.into();
         let value = value.into();
-        self.run(move |clerk| clerk.put_for(key, value, time))
+        self.in_fiber(move |clerk| clerk.put_for(key, value, time))
     }
 
     /// See [`Clerk::expire`].
@@ -168,7 +174,7 @@ impl BlockingClerk {
     /// As there.
     pub fn expire(&self, key: impl Into<Bytes>, time: Duration) -> Result<bool, ClerkError> {
         let key = key.into();
-        self.run(move |clerk| clerk.expire(key, time))
+        self.in_fiber(move |clerk| clerk.expire(key, time))
     }
 
     /// See [`Clerk::persist`].
@@ -177,7 +183,7 @@ impl BlockingClerk {
     /// As there.
     pub fn persist(&self, key: impl Into<Bytes>) -> Result<bool, ClerkError> {
         let key = key.into();
-        self.run(|clerk| clerk.persist(key))
+        self.in_fiber(|clerk| clerk.persist(key))
     }
 
     /// See [`Clerk::time_to_live`].
@@ -186,7 +192,7 @@ impl BlockingClerk {
     /// As there.
     pub fn time_to_live(&self, key: impl Into<Bytes>) -> Result<Lifetime, ClerkError> {
         let key = key.into();
-        self.run(|clerk| clerk.time_to_live(key))
+        self.in_fiber(|clerk| clerk.time_to_live(key))
     }
 
     /// See [`Clerk::batch`].
@@ -194,7 +200,7 @@ impl BlockingClerk {
     /// # Errors
     /// As there.
     pub fn batch(&self, operations: Vec<Operation>) -> Result<Vec<Reply>, ClerkError> {
-        self.run(|clerk| clerk.batch(operations))
+        self.in_fiber(|clerk| clerk.batch(operations))
     }
 
     /// See [`Clerk::transact`].
@@ -202,19 +208,33 @@ impl BlockingClerk {
     /// # Errors
     /// As there.
     pub fn transact(&self, transaction: Transaction) -> Result<TransactionOutcome, ClerkError> {
-        self.run(|clerk| clerk.transact(transaction))
+        self.in_fiber(|clerk| clerk.transact(transaction))
     }
 
-    /// See [`Clerk::watch`].
+    /// See [`Clerk::watch`]. `see` runs on the calling thread.
     ///
     /// # Errors
     /// As there.
     pub fn watch(
         &self,
         watch: Watch,
-        see: impl FnMut(&[Change], u64) -> ControlFlow<()> + Send + 'static,
+        mut see: impl FnMut(&[Change], u64) -> ControlFlow<()>,
     ) -> Result<(), WatchError> {
-        self.run(|clerk| clerk.watch(watch, see))
+        let clerk = self.clerk.clone();
+        // The watcher waits for the answer to each message, so neither channel holds a second one.
+        let (send_changes, changes) = channel::bounded(1);
+        let (send_answer, answers) = channel::bounded(1);
+        let watcher = self.runtime.spawn(move || {
+            clerk.watch(watch, |seen, next| match send_changes.send((seen.to_vec(), next)) {
+                Ok(()) => answers.recv().unwrap_or(ControlFlow::Break(())),
+                Err(_) => ControlFlow::Break(()),
+            })
+        });
+        while let Ok((seen, next)) = changes.recv() {
+            // A watcher that takes no answer has ended, and `join` returns the reason.
+            let _ = send_answer.send(see(&seen, next));
+        }
+        watcher.join().unwrap_or_else(|error| error.resume())
     }
 
     /// See [`Clerk::scan`].
@@ -229,7 +249,7 @@ impl BlockingClerk {
         values: bool,
     ) -> Result<ScanPage, ClerkError> {
         let prefix = prefix.into();
-        self.run(move |clerk| clerk.scan(prefix, after, limit, values))
+        self.in_fiber(move |clerk| clerk.scan(prefix, after, limit, values))
     }
 
     /// See [`Clerk::status`].
@@ -237,6 +257,6 @@ impl BlockingClerk {
     /// # Errors
     /// As there.
     pub fn status(&self, node: SocketAddr) -> Result<NodeStatus, ClerkError> {
-        self.run(move |clerk| clerk.status(node))
+        self.in_fiber(move |clerk| clerk.status(node))
     }
 }

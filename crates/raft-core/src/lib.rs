@@ -9,7 +9,8 @@
 //!
 //! Without default features only [`core`] is built. The feature `replica` adds a whole node, and
 //! `sim` the simulator.
-#![cfg_attr(not(test), forbid(unsafe_code))]
+#![cfg_attr(not(any(test, feature = "sim")), forbid(unsafe_code))]
+#![cfg_attr(all(not(test), feature = "sim"), deny(unsafe_code))]
 
 pub mod core;
 #[cfg(feature = "replica")]

@@ -11,52 +11,28 @@ use crate::engine::scheduler::simulated::journal::Journal;
 /// How often a long search says that it is alive.
 const PROGRESS: Duration = Duration::from_secs(10);
 
-/// Runs `body` in a [`Sim`] for each of the seeds `0..seeds`, each time with another order of
-/// everything that may happen in another order: which ready fiber runs, which of equal deadlines
-/// comes first, which of several waiters is woken first.
-///
-/// The environment changes which seeds: `MOON_SEED=n` runs that one alone, `MOON_SEEDS=n` runs `n`
-/// seeds, `MOON_FIRST=n` begins there.
-///
-/// ```
-/// use fiber_runtime::{sim, spawn, sync::Mutex};
-/// use std::sync::Arc;
-///
-/// let explored = sim::explore(200, || {
-///     let total = Arc::new(Mutex::new(0));
-///     let adders: Vec<_> = (0..3)
-///         .map(|_| {
-///             let total = total.clone();
-///             spawn(move || *total.lock() += 1)
-///         })
-///         .collect();
-///     adders.into_iter().for_each(|adder| adder.join().unwrap());
-///     assert_eq!(*total.lock(), 3);
-/// });
-/// # if std::env::var_os("MOON_SEED").is_none() && std::env::var_os("MOON_SEEDS").is_none() {
-/// assert_eq!(explored.runs, 200);
-/// # }
-/// ```
-///
-/// A fiber that waits while it uses a thread-local can cause undefined behaviour: see
-/// [`Sim::run`].
+/// Works as [`Explorer::check`] for the seeds `0..seeds`. The program promises the condition of
+/// [`Sim::with_seed`] by the feature `unsafe-sim`.
 ///
 /// # Panics
-/// Panics with the text of a [`Failure`] if a seed fails. Also panics if one of the environment
-/// variables is not a number.
+/// Panics as [`Explorer::check`] does.
+#[cfg(feature = "unsafe-sim")]
 #[track_caller]
 pub fn explore(seeds: u64, body: impl Fn()) -> Explored {
     Explorer::new(0..seeds).check(body)
 }
 
-/// A search with settings; [`explore`] is one without.
+/// Runs a closure in a [`Sim`] for each of many seeds, each time with another order of everything
+/// that may happen in another order: which ready fiber runs, which of equal deadlines comes first,
+/// which of several waiters is woken first.
 ///
 /// ```
 /// use fiber_runtime::{sim::Explorer, spawn, yield_now};
 /// use std::{cell::Cell, rc::Rc};
 ///
 /// // A read, a chance for others, a write: an update can be lost.
-/// let failure = Explorer::new(0..1000)
+/// // SAFETY: no fiber waits while it uses a thread-local.
+/// let failure = unsafe { Explorer::with_seeds(0..1000) }
 ///     .run(|| {
 ///         let total = Rc::new(Cell::new(0));
 ///         let adders: Vec<_> = (0..2)
@@ -88,8 +64,20 @@ pub struct Explorer {
 
 impl Explorer {
     /// A search through these seeds.
-    pub fn new(seeds: Range<u64>) -> Self {
+    ///
+    /// # Safety
+    /// The condition of [`Sim::with_seed`] applies to all code that this explorer runs, and to each
+    /// [`Sim`] that it passes to [`configure`](Explorer::configure).
+    pub unsafe fn with_seeds(seeds: Range<u64>) -> Self {
         Explorer { seeds, time_budget: None, progress: PROGRESS, twice: false, configure: |sim| sim }
+    }
+
+    /// Works as [`Explorer::with_seeds`]. The program promises its condition by the feature
+    /// `unsafe-sim`.
+    #[cfg(feature = "unsafe-sim")]
+    pub fn new(seeds: Range<u64>) -> Self {
+        // SAFETY: whoever enables the feature promises the condition for every simulation.
+        unsafe { Explorer::with_seeds(seeds) }
     }
 
     /// Applies settings to the [`Sim`] of each seed: `.configure(|sim| sim.step_limit(1000))`.
@@ -122,8 +110,7 @@ impl Explorer {
     /// fiber whose handle was dropped panics.
     ///
     /// `body` runs as a simulation's first fiber. What it captures is the same in every run; state
-    /// that runs change belongs inside. A fiber that waits while it uses a thread-local can cause
-    /// undefined behaviour: see [`Sim::run`].
+    /// that runs change belongs inside.
     ///
     /// # Errors
     /// Returns the failure of the first seed that fails.
@@ -173,12 +160,13 @@ impl Explorer {
         Ok(explored)
     }
 
-    /// Works as [`run`](Explorer::run), for tests: the environment may choose the seeds, as for
-    /// [`explore`], and a failure is a panic. The condition on thread-locals of [`Sim::run`]
-    /// applies.
+    /// Works as [`run`](Explorer::run), for tests: a failure is a panic, and the environment may
+    /// choose the seeds. `MOON_SEED=n` runs that one alone, `MOON_SEEDS=n` runs `n` seeds, and
+    /// `MOON_FIRST=n` begins there.
     ///
     /// # Panics
-    /// Panics as [`explore`] does.
+    /// Panics with the text of a [`Failure`] if a seed fails. Also panics if one of the environment
+    /// variables is not a number.
     #[track_caller]
     pub fn check(mut self, body: impl Fn()) -> Explored {
         self.seeds = choose_seeds(self.seeds, |name| std::env::var(name).ok());
@@ -199,7 +187,8 @@ struct Run {
 
 impl Run {
     fn of(explorer: &Explorer, seed: u64, body: &impl Fn()) -> Run {
-        let sim = (explorer.configure)(Sim::new(seed));
+        // SAFETY: the creator of the explorer has promised the condition.
+        let sim = (explorer.configure)(unsafe { Sim::with_seed(seed) });
         let mut journal = explorer.twice.then(Journal::default);
         // The closure is responsible for unwind safety. A failure ends the search, except for one
         // more run of the same seed.
@@ -260,7 +249,7 @@ impl fmt::Display for Explored {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub struct Failure {
-    /// The seed: `Sim::new(seed).run(body)` fails in the same way.
+    /// The seed: a [`Sim`] with this seed fails in the same way.
     pub seed: u64,
     /// The panic's message, or the list of fibers in a deadlock.
     pub message: String,

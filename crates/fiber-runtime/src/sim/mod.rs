@@ -13,7 +13,8 @@
 //! use std::time::Duration;
 //! use fiber_runtime::{sim::Sim, spawn, time};
 //!
-//! let elapsed = Sim::new(7).run(|| {
+//! // SAFETY: no fiber waits while it uses a thread-local.
+//! let elapsed = unsafe { Sim::with_seed(7) }.run(|| {
 //!     let began = time::now();
 //!     let sleeper = spawn(|| time::sleep(Duration::from_secs(86_400)));
 //!     sleeper.join().unwrap();
@@ -22,7 +23,7 @@
 //! assert!(elapsed >= Duration::from_secs(86_400));
 //! ```
 //!
-//! [`explore`] runs a closure under many seeds and names the one that fails.
+//! An [`Explorer`] runs a closure under many seeds and names the one that fails.
 //! A [`Host`] is a machine that can freeze and crash, and [`network`] has the faults between hosts.
 //!
 //! The seed decides which of the ready fibers runs next. So it also decides the order whenever
@@ -47,8 +48,10 @@ pub mod network;
 #[cfg(feature = "sim")]
 mod run;
 
+#[cfg(feature = "unsafe-sim")]
+pub use explore::explore;
 #[cfg(feature = "sim")]
-pub use explore::{Explored, Explorer, Failure, explore};
+pub use explore::{Explored, Explorer, Failure};
 #[cfg(feature = "sim")]
 pub use group::Group;
 #[cfg(feature = "sim")]

@@ -42,7 +42,15 @@ pub struct Sim {
 
 impl Sim {
     /// A simulation in which everything random follows from `seed`.
-    pub fn new(seed: u64) -> Self {
+    ///
+    /// # Safety
+    /// All fibers of a run share the thread-locals of the calling thread. So the condition of
+    /// [`Builder::start`](crate::Builder::start) applies to all code that this simulation runs: no
+    /// fiber may wait in the initialiser of a `thread_local!`, or while unsafe code relies on
+    /// having a thread-local for itself. A fiber that is leaked must also not have lent a
+    /// thread-local to a real thread, or have left one invalid. [`soundness`](crate::soundness) has
+    /// the details, and the few violations that a run notices.
+    pub unsafe fn with_seed(seed: u64) -> Self {
         crate::hook::link();
         Sim {
             seed,
@@ -53,6 +61,13 @@ impl Sim {
             trace: Cell::new(0),
             steps: Cell::new(0),
         }
+    }
+
+    /// Works as [`Sim::with_seed`]. The program promises its condition by the feature `unsafe-sim`.
+    #[cfg(feature = "unsafe-sim")]
+    pub fn new(seed: u64) -> Self {
+        // SAFETY: whoever enables the feature promises the condition for every simulation.
+        unsafe { Sim::with_seed(seed) }
     }
 
     /// Sets the bytes of each fiber's stack, as [`Builder::stack_size`](crate::Builder::stack_size)
@@ -125,35 +140,12 @@ impl Sim {
     /// caller [may own](Sim#descriptors). A program that [`start`](crate::Builder::start) would
     /// refuse gets a warning on standard error, once.
     ///
-    /// # Thread-locals
-    /// This function is safe to call, but **it cannot prevent undefined behaviour if a fiber waits
-    /// in the middle of using a thread-local**, because all fibers share those of the calling
-    /// thread. A wait is any sleep, I/O, channel, join or contended lock. Put such code into
-    /// [`no_yield`](crate::no_yield), or use [`fiber_local!`](crate::fiber_local).
-    ///
-    /// With the feature `hook`, a simulation notices these cases before any memory is freed:
-    /// - Two fibers are in the initialiser of one value with a destructor. The run fails.
-    /// - A fiber is leaked inside `LocalKey::with`. That value is never dropped.
-    /// - A fiber that has started a real thread is leaked. No thread-local of the calling thread is
-    ///   ever dropped. If the fiber is inside `thread::scope` inside `LocalKey::with`, the run
-    ///   fails.
-    ///
-    /// It does **not** notice these, which may read freed or overwritten memory:
-    /// - Two fibers are in the initialiser of a value without a destructor, or in copies of one
-    ///   initialiser that the compiler has made for different crates.
-    /// - A thread-local points to a fiber's stack during a wait, as with `scoped-tls`, or unsafe
-    ///   code relies on other state of its thread, as in `pyo3`, `wasmtime` and LMDB.
-    /// - A leaked fiber has lent the thread-local's own bytes to a real thread in another way, such
-    ///   as through a pool of threads or another fiber, and the calling thread ends.
-    /// - A fiber is leaked inside `LocalKey::with` in an optimised or stripped program, where that
-    ///   function has no frame or no name, or with less than 12 KiB of stack left.
-    ///
     /// # Panics
     /// Panics if `body` panics, or if a fiber whose `JoinHandle` was dropped panics, because no
     /// other code would see that. Panics at a deadlock or when a limit is reached, with a list of
     /// the fibers and what they wait for. Also panics after a call that cannot be simulated, after
-    /// `exit` outside a [`Host`](super::Host), after a use of a thread-local as above, and when it
-    /// is called in a fiber.
+    /// `exit` outside a [`Host`](super::Host), when it notices a violation of the condition on
+    /// thread-locals, and when it is called in a fiber.
     ///
     /// # Aborts
     /// Aborts the process if the run fails, `body` captures variables, and its fiber can neither

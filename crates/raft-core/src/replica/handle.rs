@@ -96,7 +96,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// }
 ///
 /// // In a simulation; a node with `RealDisk` in a `fiber_runtime::Runtime` is started in the same way.
-/// Sim::new(1).run(|| {
+/// // SAFETY: no fiber waits while it uses a thread-local.
+/// unsafe { Sim::with_seed(1) }.run(|| {
 ///     let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");
 ///     let replica =
 ///         Replica::start(config, Sum(0), Arc::new(SimDisk::new(1)), Arc::new(NoPeers)).unwrap();

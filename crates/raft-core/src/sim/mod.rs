@@ -29,6 +29,7 @@ mod moves;
 pub mod network;
 pub mod oracle;
 pub mod rng;
+mod runtime;
 pub mod seeds;
 pub mod swarm;
 #[cfg(test)]

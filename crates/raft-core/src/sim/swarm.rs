@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use fiber_runtime::sim::Sim;
 use fiber_runtime::time;
 
 use crate::core::{Index, NodeId};
@@ -78,7 +77,7 @@ pub fn run_with_losses(options: &Options, every: Duration, seed: u64) -> Result<
 }
 
 fn run_cluster(options: &Options, seed: u64, losses_every: Option<Duration>) -> Result<Summary, Violation> {
-    let sim = Sim::new(seed);
+    let sim = super::runtime::simulation(seed);
     let options = options.clone();
     let result = sim.run(move || {
         let lists: Lists = (1..=options.nodes as u64).map(|id| (NodeId(id), Arc::default())).collect();

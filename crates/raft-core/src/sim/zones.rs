@@ -13,7 +13,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use fiber_runtime::sim::Sim;
 use fiber_runtime::time;
 
 use crate::core::{Index, NodeId};
@@ -81,7 +80,7 @@ struct Run {
 /// The first property that did not hold.
 pub fn run(layout: &Layout, seed: u64) -> Result<Summary, Violation> {
     let layout = layout.clone();
-    Sim::new(seed).run(move || {
+    super::runtime::simulation(seed).run(move || {
         let faults = FaultOptions {
             loss: 0.02,
             duplication: 0.02,
