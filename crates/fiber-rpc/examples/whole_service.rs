@@ -19,7 +19,6 @@ use std::time::Duration;
 use fiber_rpc::{CallContext, Server, Status};
 use fiber_runtime::signal::{Signal, Signals};
 use fiber_runtime::sync::{Mutex, Semaphore};
-use fiber_runtime::trace::FiberSubscriber;
 use fiber_runtime::{Runtime, time};
 
 /// The messages, the client and the trait of the service.
@@ -91,7 +90,7 @@ impl Notary for Office {
 /// # Errors
 /// If the address is in use, the URL of the database is invalid, or the directory cannot be made.
 pub fn run(address: SocketAddr, database: &str, directory: PathBuf) -> Result<(), Failure> {
-    tracing::subscriber::set_global_default(FiberSubscriber::new(tracing_subscriber::fmt().finish()))?;
+    tracing::subscriber::set_global_default(tracing_subscriber::fmt().finish())?;
     std::fs::create_dir_all(&directory)?;
     let client = redis::Client::open(database)?;
     let database = Database { client, permits: Semaphore::new(CONNECTIONS), idle: Mutex::new(Vec::new()) };

@@ -18,12 +18,10 @@ pub(crate) fn take_mappings(count: usize) -> bool {
     let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
     // SAFETY: a new mapping, which nothing but these calls uses.
     unsafe {
-        let start =
-            libc::mmap(std::ptr::null_mut(), count * super::page_size(), libc::PROT_NONE, flags, -1, 0);
-        let split = |page: usize| {
-            libc::mprotect(start.byte_add(page * super::page_size()), super::page_size(), libc::PROT_READ)
-                == 0
-        };
+        let page_bytes = libc::sysconf(libc::_SC_PAGESIZE) as usize;
+        let start = libc::mmap(std::ptr::null_mut(), count * page_bytes, libc::PROT_NONE, flags, -1, 0);
+        let split =
+            |page: usize| libc::mprotect(start.byte_add(page * page_bytes), page_bytes, libc::PROT_READ) == 0;
         start != libc::MAP_FAILED && (1..count).step_by(2).all(split)
     }
 }
