@@ -37,7 +37,8 @@
 //!   other kind.
 //! - [`io_manager`]: descriptor events and timers with callbacks, for programs written for monsoon.
 //! - [`diagnostics`]: what every fiber does and where, which fiber holds a worker, how deep stacks
-//!   are used; [`trace`]: `tracing` spans that belong to fibers.
+//!   are used; [`trace`]: `tracing` spans that belong to fibers; [`time_runs`]: how long code keeps
+//!   its worker.
 //! - [`stacks`]: the size of stacks, and how many fibers can have one.
 //! - [`exposition`]: metrics as text, for people and for Prometheus.
 //! - [`cache`]: a prefetch for code without `unsafe`.
@@ -46,15 +47,16 @@
 //! - [`soundness`]: when all this is safe, and which test shows it.
 //!
 //! # Features
-//! All features but `sim-std` are on by default.
+//! All features but `sim-std` and `unsafe-sim` are on by default.
 //!
 //! | feature | what it adds |
 //! |---|---|
 //! | `hook` | the libc calls of other code park the fiber; without it, only this crate's types do |
 //! | `diagnostics` | [`diagnostics`], its settings of [`Builder`], and the list of fibers in a [`StopReport`] |
 //! | `io_manager` | [`io_manager`] |
-//! | `sim` | running simulations: [`sim::Sim`], [`sim::explore`], [`sim::Host`], [`sim::network`], [`sim::Group`] |
+//! | `sim` | running simulations: [`sim::Sim`], [`sim::Explorer`], [`sim::Host`], [`sim::network`], [`sim::Group`] |
 //! | `sim-std` | in a simulation, `std::net`, `Instant`, `SystemTime` and `HashMap` follow the seed |
+//! | `unsafe-sim` | `Sim::new`, `Explorer::new` and `sim::explore`; enabling it promises the condition of [`sim::Sim::with_seed`] |
 
 pub mod cpu;
 #[cfg(feature = "diagnostics")]
@@ -96,6 +98,7 @@ pub mod trace;
 
 pub use engine::blocking::{OffloadThread, offload};
 pub use engine::cache;
+pub use engine::fiber::run_timer::{Runs, time_runs};
 pub use engine::fiber::{
     AccessError, Cancelled, Elapsed, Fiber, FiberLocal, JoinError, JoinFuture, JoinHandle, Priority, Wake,
     current, current_deadline, in_fiber, no_yield, park, park_until, ready_fibers, shielded, try_current,

@@ -8,6 +8,9 @@
 //! - [`cancel`] and [`deadline`] end its waits, and [`unwinding`] lets it wait in a destructor.
 //!   [`sleep`] ends the sleeps of other libraries, and [`foreign`] has the simulated waits of libc.
 //! - [`hold`] keeps other fibers from its worker, and [`plain_calls`] switches its hooks off.
+//!   [`run_timer`] measures how long it keeps the worker.
+//! - `held_locks` lists the locks of C libraries that it holds, and `lock_marks` shows them to
+//!   others.
 //! - [`extras`]: state that few fibers have: [`priority`], [`local`], [`spans`] and
 //!   [`thread_locals`].
 
@@ -19,12 +22,19 @@ pub(crate) mod extras;
 pub(crate) mod foreign;
 pub(crate) mod group;
 pub(crate) mod header;
+#[cfg(feature = "hook")]
+#[cfg_attr(target_feature = "crt-static", allow(dead_code, reason = "locks have no hooks there"))]
+pub(crate) mod held_locks;
 mod hold;
 mod join;
 mod local;
+#[cfg(feature = "hook")]
+#[cfg_attr(target_feature = "crt-static", allow(dead_code, reason = "locks have no hooks there"))]
+pub(crate) mod lock_marks;
 pub(crate) mod park;
 pub(crate) mod plain_calls;
 mod priority;
+pub(crate) mod run_timer;
 #[cfg(feature = "hook")]
 pub(crate) mod sleep;
 pub(crate) mod spans;
