@@ -219,6 +219,8 @@ impl SpaceWatch {
         let status = replica.status();
         let can_save = is_saving || status.applied_index > status.snapshot_index;
         replica.pause_catch_up(plan.pauses_catch_up && can_save && !is_stuck);
+        let limit = plan.pauses_after.filter(|_| !is_stuck);
+        replica.pause_catch_up_at(limit.map(|bytes| replica.log_position() + bytes));
     }
 
     fn end_restraints(&self, replica: &Replica<KvMachine>) {
@@ -226,6 +228,7 @@ impl SpaceWatch {
         replica.set_snapshot_room(None);
         replica.hurry_snapshot(false);
         replica.pause_catch_up(false);
+        replica.pause_catch_up_at(None);
         self.space.set_asked_rate(None);
     }
 

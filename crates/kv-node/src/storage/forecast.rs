@@ -106,6 +106,8 @@ pub struct Plan {
     /// for none, because it would slow the cluster for ever.
     pub asked_rate: Option<u64>,
     pub pauses_catch_up: bool,
+    /// The bytes of log after which a follower pauses even before its next check.
+    pub pauses_after: Option<u64>,
 }
 
 /// Applies the rule of this module.
@@ -154,6 +156,7 @@ pub fn plan(facts: &Facts) -> Plan {
         own_rate: as_limit(disk_rate.min(limit_rate)),
         asked_rate: as_limit(disk_rate).filter(|_| can_recover),
         pauses_catch_up: room == 0 && can_recover && (is_saving || is_due),
+        pauses_after: can_recover.then_some(room + reserve / 4),
     }
 }
 

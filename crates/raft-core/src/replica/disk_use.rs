@@ -11,7 +11,7 @@
 //! The replica does not know the size of its disk. It reports its part as [`DiskUse`], and obeys a
 //! [`DiskPressure`]. Only the application can slow its writers.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Spin;
@@ -118,6 +118,12 @@ impl<S: StateMachine> Replica<S> {
         self.shared.disk.pauses_catch_up.store(is_paused, Ordering::Relaxed);
     }
 
+    /// Makes this node pause, as [`Replica::pause_catch_up`] does, once [`Replica::log_position`]
+    /// has reached `position`. A fast log could otherwise fill the disk between two checks.
+    pub fn pause_catch_up_at(&self, position: Option<u64>) {
+        self.shared.disk.pauses_at.store(position.map_or(0, |it| it.max(1)), Ordering::Relaxed);
+    }
+
     /// Reports the bytes that the disk has for a snapshot of the leader. A larger one is refused
     /// before any of it is written. With `None`, which is the default, each one is tried.
     pub fn set_snapshot_room(&self, bytes: Option<u64>) {
@@ -143,6 +149,8 @@ pub(super) struct DiskState {
     marks: Spin<Marks>,
     /// Relaxed: it publishes nothing.
     pauses_catch_up: AtomicBool,
+    /// See [`Replica::pause_catch_up_at`]; 0 is never. Relaxed, too.
+    pauses_at: AtomicU64,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -227,17 +235,19 @@ impl DiskState {
         self.marks.lock(|marks| marks.snapshot_room).filter(|room| *room < bytes)
     }
 
-    /// Drops the messages that [`Replica::pause_catch_up`] describes. `last` returns the end of the
-    /// own log.
+    /// Whether the node pauses. `position` returns that of the log.
     #[inline]
-    pub(super) fn drop_paused(&self, messages: &mut Vec<Message>, last: impl FnOnce() -> Index) {
-        if self.pauses_catch_up.load(Ordering::Relaxed) {
-            let last = last();
-            messages.retain(|message| self.is_needed(message, last));
-        }
+    pub(super) fn is_paused(&self, position: impl FnOnce() -> u64) -> bool {
+        let limit = self.pauses_at.load(Ordering::Relaxed);
+        self.pauses_catch_up.load(Ordering::Relaxed) || limit > 0 && position() >= limit
     }
 
+    /// Drops the messages that [`Replica::pause_catch_up`] describes. The own log ends at `last`.
     #[cold]
+    pub(super) fn drop_paused(&self, messages: &mut Vec<Message>, last: Index) {
+        messages.retain(|message| self.is_needed(message, last));
+    }
+
     fn is_needed(&self, message: &Message, last: Index) -> bool {
         let Body::AppendEntries(append) = &message.body else { return true };
         if last < append.commit_index {

@@ -353,7 +353,9 @@ impl<S: StateMachine> Replica<S> {
             return;
         }
         let Err(mut messages) = self.shared.set_aside(messages) else { return };
-        self.shared.disk.drop_paused(&mut messages, || self.shared.last_entry().index);
+        if self.shared.disk.is_paused(|| self.shared.wal_written()) {
+            self.shared.disk.drop_paused(&mut messages, self.shared.last_entry().index);
+        }
         let count = messages.len() as u64;
         let bytes = messages.iter().map(entry_bytes).sum();
         // Relaxed: this is a limit, and publishes no other data.

@@ -101,6 +101,9 @@ fn a_member_whose_own_files_fill_its_disk_returns_when_the_data_is_removed() {
                 cluster.boot(&member);
                 time::sleep(Duration::from_secs(5));
             }
+            // The simulator shrinks the last reserve below the size of an empty snapshot. No entry
+            // fits into this much more.
+            member.disk().set_capacity(Some(capacity + (6 << 10)));
             assert_eq!(client.call("FLUSHALL").text(), "OK");
             await_catch_up(&leader, &member);
             cluster.await_health();
