@@ -121,7 +121,7 @@ pub struct Data {
 /// can be elected without it.
 ///
 /// Such a vote loses nothing in a cluster of two voters, where the other one has every committed
-/// entry. Otherwise the operator must ask for it.
+/// entry, or if no member has an entry. Otherwise the operator must ask for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StandIn {
     /// The member.

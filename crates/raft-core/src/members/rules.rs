@@ -20,6 +20,7 @@
 //! | empty or damaged | Another process runs as this member. | It waits. |
 //! | empty or damaged | A majority of the voters have their data. | It joins without a vote. |
 //! | empty or damaged | The cluster has two voters, and all other members have their data. | It joins, and votes for the other voter. |
+//! | empty | All members answer, and no log has an entry yet. | It joins, and votes. |
 //! | empty or damaged | Fewer voters have their data. | It waits for a recovery. |
 //! | has data | The directory is an old copy, belongs to another cluster, or is a second recovered survivor. | It stops. |
 //! | has data | The members know this node with another data directory. | It does not vote until the leader has recorded this directory. |
@@ -306,8 +307,13 @@ fn stand_in(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, is_forced: bool
     let is_one_of_two = !members.is_joint()
         && members.quorum().voters().count() == 2
         && ids(members).into_iter().all(is_known);
+    // Founders that restart during the bootstrap come back with other directories than the listed.
+    let is_unused =
+        |node: &NodeInfo| node.holds == Holds::Nothing || node.data().is_some_and(|it| it.last.index == 0);
+    let nodes = || facts.others().map(|(_, node)| node).chain([own]);
+    let is_new = nodes().all(is_unused) && ids(members).iter().all(|id| nodes().any(|node| node.id == *id));
     let is_forced = is_forced && recency(survivor.data.last) >= recency(newest.last);
-    (is_one_of_two || is_forced).then(|| StandIn {
+    (is_one_of_two || is_new || is_forced).then(|| StandIn {
         node: own.id,
         former: newest.voting_directory(own.id),
         incarnation: own.incarnation,
@@ -430,12 +436,23 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
         *id == own.id || peers.iter().any(|peer| peer.node.id == *id && newest.counts(peer.node))
     };
     let absent: Vec<NodeId> = ids(&newest.members).into_iter().filter(|id| !is_there(id)).collect();
+    // Members that have moved are not expected, so their word does not refuse the directory.
+    let claimant = facts.peers().find(|peer| {
+        !peer.data.is_of(data.cluster)
+            && peer.data.leader.is_some()
+            && peer.data.members.get(own.id).is_some()
+    });
     let situation = match problem {
         _ if let Some(reason) = refused => reason.into(),
         _ if newest.members.is_empty() && !has_leader && facts.waited >= PEER_TIMEOUT => format!(
             "it has not received the members yet, and none of them answers. Start them. If all their directories are lost \
              for good, {START_EMPTY}"
         ).into(),
+        Some(problem) if let Some(peer) = claimant => problem.after(&format!(
+            "the cluster {:016x} of node {} at {} has this node as a member. If that is right, this directory is a foreign \
+             one: start the node with an empty one. Otherwise no leader can be elected without more data: ",
+            peer.data.cluster, peer.node.id, peer.answer.address
+        )),
         Some(problem) => problem.after("no leader can be elected without more data: "),
         None if claim.is_some() && has_leader && !absent.is_empty() => format!(
             "it votes in the place of its lost directory, and waits for node {}. Start that node, or use {}",

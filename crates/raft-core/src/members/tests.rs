@@ -142,6 +142,15 @@ impl Case {
 }
 
 #[test]
+fn a_founder_that_has_restarted_votes_only_if_all_members_answer_and_none_has_an_entry() {
+    let first = || changed(member(1, &[0, 1, 2]), |data| data.last = EntryId::default());
+    case(empty(0), [first(), empty(2)]).says("Join", "stand_in: Some");
+    case(empty(0), [first()]).says("Wait", "only 1 of 3");
+    case(empty(0), [first(), NodeInfo { holds: Holds::Damage, ..empty(2) }]).says("Wait", "only 1 of 3");
+    case(empty(0), [member(1, &[0, 1, 2]), empty(2)]).says("Wait", "only 1 of 3");
+}
+
+#[test]
 fn where_no_node_has_data_a_node_founds_a_cluster_only_with_all_others() {
     let all = || case(empty(0), [empty(1), empty(2)]);
     all().with(|it| it.conf.joins = true).says("Wait", "a cluster that it can join");
@@ -227,6 +236,8 @@ fn an_older_copy_or_a_directory_of_another_cluster_is_refused() {
     beside([CLUSTER, CLUSTER]).with(outdate).says("Refuse", "is an older copy");
     beside([7, 7]).says("Refuse", "another cluster with the same name");
     beside([7, CLUSTER]).says("Serve", "");
+    let moved = case(node(0, CLUSTER), [led(node(1, 7)), led(node(2, 7))]);
+    moved.with(|it| it.answers[0].is_expected = false).says("Serve", "this directory is a foreign one");
     beside([successor(CLUSTER, 1), CLUSTER]).says("Refuse", "this directory is from before that");
 }
 

@@ -56,7 +56,11 @@ pub enum WalError {
         path: PathBuf,
     },
     /// The directory belongs to another node.
-    #[error("{} is the log of node {found}, not of node {expected}", path.display())]
+    #[error(
+        "{} is the log of node {found}, not of node {expected}. Correct the node ID or the path. Or move this directory \
+         away, keep it, and start the node without data",
+        path.display()
+    )]
     WrongNode {
         /// The segment with the other node's number.
         path: PathBuf,

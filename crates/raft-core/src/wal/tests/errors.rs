@@ -75,7 +75,11 @@ fn the_log_of_another_node_is_refused() {
     drop(open(&disk).unwrap());
     let other = WalConfig { node: NodeId(4), ..config() };
     let error = Wal::open(Arc::new(disk), dir(), other).map(drop).unwrap_err();
-    assert_eq!(error.to_string(), "/node/wal/0000000000000001.wal is the log of node 3, not of node 4");
+    let text = error.to_string();
+    assert!(
+        text.starts_with("/node/wal/0000000000000001.wal is the log of node 3, not of node 4. "),
+        "{text}"
+    );
 }
 
 #[test]
