@@ -45,6 +45,7 @@ mod redis_crate;
 mod redis_replica;
 mod run;
 mod scenario;
+mod search;
 mod seeds;
 #[allow(dead_code, reason = "two test programs share it")]
 mod simulate;

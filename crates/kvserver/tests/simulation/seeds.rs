@@ -1,27 +1,16 @@
-//! The search through seeds, on all CPUs.
-//!
-//! | variable | seeds |
-//! |---|---|
-//! | `MOON_SEED=n` | only this one |
-//! | `MOON_SEEDS=n` | `n` seeds |
-//! | `MOON_SECONDS=n` | as many as begin within this time |
-//! | `MOON_FIRST=n` | from this one on |
-//! | `MOON_THOROUGH=1` | four instead of one |
+//! The searches through seeds of whole nodes. `MOON_THOROUGH=1` tries four seeds instead of one.
 
-use std::collections::BTreeMap;
-use std::num::NonZero;
-use std::panic::catch_unwind;
 use std::process::Command;
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use moon_testkit::effort::few_or_all;
 
 use crate::disasters;
 use crate::faults::{FAULTS, LASTING_FAULTS};
 use crate::run::{run, run_libraries};
+use crate::search::{search, variable};
 use crate::simulate::simulate;
-use crate::trace::{self, Trace};
+use crate::trace;
 use crate::workloads::{WORKLOADS, libraries};
 
 /// The seeds of a search with `MOON_THOROUGH=1`. Without a variable it has one, because an
@@ -30,12 +19,6 @@ const THOROUGH_SEEDS: u64 = 4;
 
 /// A seed with one shard and one workload, whose run is short.
 const SHORT_SEED: u64 = 1;
-
-/// The number of failures that ends the search.
-const MAX_FAILURES: usize = 20;
-
-/// The number of seeds from which a search must reach all its paths.
-const COVERING_SEEDS: usize = 1000;
 
 /// The beginnings of log messages.
 const RARE_PATHS: &[&str] = &[
@@ -117,77 +100,25 @@ const RARE_PATHS: &[&str] = &[
     "the archive has lost a log object",
 ];
 
-#[derive(Default)]
-struct Search {
-    passed: usize,
-    failed: Vec<u64>,
-    /// For each path, the runs that have reached it.
-    reached: BTreeMap<String, u64>,
-}
-
-fn variable(name: &str) -> Option<u64> {
-    let text = std::env::var(name).ok()?;
-    Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
-}
-
 #[test]
 fn no_seed_violates_an_invariant() {
     let faults = FAULTS.iter().chain(&LASTING_FAULTS).map(|fault| format!("fault {}", fault.name));
     let workloads = WORKLOADS.iter().map(|(name, _)| format!("workload {name}"));
-    search(run, faults.chain(workloads).chain(RARE_PATHS.iter().map(ToString::to_string)));
+    search(
+        run,
+        few_or_all(1, THOROUGH_SEEDS),
+        faults.chain(workloads).chain(RARE_PATHS.iter().map(ToString::to_string)),
+    );
 }
 
 #[test]
 fn no_disaster_violates_an_invariant() {
-    search(disasters::run, disasters::PATHS.iter().map(ToString::to_string));
+    search(disasters::run, few_or_all(1, THOROUGH_SEEDS), disasters::PATHS.iter().map(ToString::to_string));
 }
 
 #[test]
 fn no_library_violates_an_invariant() {
-    search(run_libraries, libraries::PATHS.iter().map(ToString::to_string));
-}
-
-/// Tries seeds, and counts the runs that log each of `paths`.
-fn search(run: fn(u64) -> Trace, paths: impl Iterator<Item = String>) {
-    let seconds = variable("MOON_SECONDS");
-    let first = variable("MOON_SEED").or(variable("MOON_FIRST")).unwrap_or(0);
-    let count = variable("MOON_SEED").map(|_| 1).or(variable("MOON_SEEDS")).or(seconds.map(|_| u64::MAX));
-    let seeds = Mutex::new(first..first.saturating_add(count.unwrap_or(few_or_all(1, THOROUGH_SEEDS))));
-    let began = Instant::now();
-    let search = Mutex::new(Search { reached: paths.map(|path| (path, 0)).collect(), ..Search::default() });
-    let next = || {
-        let is_late = seconds.is_some_and(|seconds| began.elapsed() >= Duration::from_secs(seconds));
-        let has_enough = search.lock().unwrap().failed.len() >= MAX_FAILURES;
-        if is_late || has_enough { None } else { seeds.lock().unwrap().next() }
-    };
-    std::thread::scope(|scope| {
-        for _ in 0..std::thread::available_parallelism().map_or(1, NonZero::get) {
-            scope.spawn(|| std::iter::from_fn(next).for_each(|seed| try_seed(run, seed, &search)));
-        }
-    });
-    let Search { passed, mut failed, reached } = search.into_inner().unwrap();
-    reached.iter().for_each(|(path, runs)| println!("{runs:7} runs: {path}"));
-    println!("{passed} seeds passed and {} failed in {:.0?}, from {first} on", failed.len(), began.elapsed());
-    failed.sort_unstable();
-    assert!(failed.is_empty(), "seeds {failed:?} failed; MOON_SEED=n MOON_LOG=debug repeats one");
-    let missed: Vec<_> = reached.iter().filter(|(_, runs)| **runs == 0).map(|(path, _)| path).collect();
-    assert!(passed < COVERING_SEEDS || missed.is_empty(), "no seed has reached {missed:?}");
-}
-
-fn try_seed(run: fn(u64) -> Trace, seed: u64, search: &Mutex<Search>) {
-    let outcome = catch_unwind(|| run(seed));
-    let mut search = search.lock().unwrap();
-    let Ok(trace) = outcome else {
-        println!("seed {seed} failed");
-        return search.failed.push(seed);
-    };
-    search.passed += 1;
-    if search.passed == 1 || search.passed.is_multiple_of(500) {
-        println!("{} passed; seed {seed} has the trace {:016x}", search.passed, trace.hash);
-    }
-    for (path, runs) in &mut search.reached {
-        *runs += u64::from(trace.count(path) > 0);
-    }
+    search(run_libraries, few_or_all(1, THOROUGH_SEEDS), libraries::PATHS.iter().map(ToString::to_string));
 }
 
 #[test]
