@@ -84,3 +84,8 @@ fn a_foreign_directory_is_named_although_the_other_members_have_moved() {
         group.repair();
     });
 }
+
+#[test]
+fn a_recovered_survivor_does_not_take_itself_for_a_second_cluster() {
+    crate::run(358);
+}

@@ -91,6 +91,7 @@ pub(super) fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
         }
         if is_claimed
             && !has_grown(data)
+            && !data.succeeds(stranger.data)
             && !data.members.is_empty()
             && (is_alone || stranger.data.leader.is_some())
         {

@@ -242,6 +242,18 @@ fn an_older_copy_or_a_directory_of_another_cluster_is_refused() {
 }
 
 #[test]
+fn a_recovered_node_without_a_recorded_address_serves_beside_a_member_of_its_former_cluster() {
+    let former = changed(member(1, &[0, 1, 2]), |data| {
+        let mut listed = data.members.get(NodeId(0)).unwrap().clone();
+        listed.addresses = empty(0).addresses;
+        data.members.set(listed);
+    });
+    let beside = |cluster| case(changed(member(0, &[0]), |data| data.cluster = cluster), [former.clone()]);
+    beside(successor(CLUSTER, 1)).says("Serve", "");
+    beside(7).says("Refuse", "has begun a second cluster");
+}
+
+#[test]
 fn of_two_recovered_survivors_the_one_that_starts_later_is_refused() {
     let recovered = |id| changed(member(id, &[id]), |data| data.cluster = successor(CLUSTER, id + 1));
     let both = || case(recovered(0), [recovered(1)]);
