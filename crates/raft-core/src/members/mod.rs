@@ -49,7 +49,7 @@ pub(crate) mod step;
 pub(crate) mod upkeep;
 pub(crate) mod wire;
 
-#[cfg(all(test, feature = "sim"))]
+#[cfg(test)]
 mod sim;
 #[cfg(test)]
 mod tests;

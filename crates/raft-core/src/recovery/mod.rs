@@ -249,13 +249,13 @@ impl<S: StateMachine, D: Disk> Recoverable<S, D> {
         let [wal, new, old] = ["wal", "wal.new", "wal.old"].map(|name| config.dir.join(name));
         clear(&*disk, &new)?;
         clear(&*disk, &old)?;
-        let mut identity = Identity::default();
-        identity.cluster = conf.name.clone();
-        identity.members = Membership::new(cluster, []);
+        let identity = Identity {
+            cluster: conf.name.clone(),
+            members: Membership::new(cluster, []),
+            ..Identity::default()
+        };
         let hard_state = HardState { term: last.term, ..HardState::default() };
-        let mut beginning = Beginning::default();
-        beginning.identity = Some(identity);
-        beginning.hard_state = hard_state;
+        let beginning = Beginning { identity: Some(identity), hard_state };
         let (mut log, _) = Wal::open_or_begin(Arc::clone(&disk), &new, wal_config, beginning)?;
         let hard_state = Some(HardState { commit_index: last.index, ..hard_state });
         log.append(&[Write { hard_state, snapshot: Some(meta), entries: Vec::new() }])?;

@@ -104,7 +104,7 @@ impl Load {
             let now = calls.get(index).map_or(u64::MAX, |call| call.arrival);
             while let Some(&Reverse((end, ended))) = working.peek().filter(|first| first.0.0 <= now) {
                 working.pop();
-                shedder.end(Option::unwrap(entries[ended]), End::Served(end));
+                shedder.end(Option::expect(entries[ended], "it was admitted"), End::Served(end));
                 let is_late = end - calls[ended].arrival > calls[ended].budget;
                 fates[ended].1 = if is_late { Fate::Late } else { Fate::InTime };
                 let chosen: Option<usize> = waiting.remove(next(&mut self.random, waiting.len()));
