@@ -72,6 +72,17 @@ fn a_leader_stays_and_names_its_links_if_those_of_the_others_are_as_narrow() {
             prefer(&cluster, 0);
             let before = term(&cluster);
             narrow(&cluster, &[0, 1, 2], rate);
+            // Below 32 KiB a second for each link, a transport must report that bytes arrive.
+            let net = cluster.net.clone();
+            let report = move || {
+                for reports in (0..).take_while(|_| net.rates.lock(|rates| !rates.is_empty())) {
+                    net.progress.lock(|progress| progress.extend((0..3).map(|id| (NodeId(id), reports))));
+                    time::sleep(SECOND / 2);
+                }
+            };
+            if rate < NARROW {
+                fiber_runtime::spawn(report).detach();
+            }
             let leader = cluster.replica(0).clone();
             let observer = fiber_runtime::spawn(move || {
                 time::sleep(2 * BOUND);
