@@ -470,7 +470,8 @@ fn limit_of_a_method_holds_for_plain_long_and_compressed_arguments() {
             assert_eq!(error.status().map(Status::code), Some(Code::InvalidArgument), "{size}: {error}");
             assert!(error.is_not_executed());
         }
-        assert_eq!(server.stats().call_bytes, 0, "nothing stays reserved");
+        // The reply may overtake the end of its call on another thread.
+        eventually("nothing stays reserved", || server.stats().call_bytes == 0);
         server.shutdown(soon());
     });
 }
@@ -539,7 +540,9 @@ fn peer_that_ignores_the_window_is_cut_off() {
             let header = HeaderRef { args_size: 10_000, ..HeaderRef::new(Kind::Data, 1) };
             let _ = std::io::Write::write_all(&mut peer.stream, &frame(&header, &payload));
         }
-        let last = peer.receive_call().expect("it is told why");
+        // The cancelled handler may answer first, from its own thread.
+        let mut frames = std::iter::from_fn(|| peer.receive_call());
+        let last = frames.find(|it| it.header.kind() != Some(Kind::Response)).expect("it is told why");
         assert_eq!(last.header.kind(), Some(Kind::GoAway));
         assert!(String::from_utf8_lossy(&last.header.status_message).contains("window"), "{last:?}");
         eventually("its handler ends", || server.stats().calls_running == 0);
