@@ -44,7 +44,8 @@ fn writes_wait_for_the_disk_of_a_witness_only_while_commits_need_it() {
             let mut client = leader.connect();
             (0..40).for_each(|key| set(&mut client, key, 12_000));
             await_catch_up(&leader, &witness);
-            witness.disk().set_capacity(Some(2 << 20));
+            // About what the formula of the manual asks for: two snapshots, and the longest log.
+            witness.disk().set_capacity(Some(3 << 20));
             if is_needed {
                 cluster.followers(0)[0].kill();
             }
