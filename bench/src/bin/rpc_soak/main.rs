@@ -213,7 +213,8 @@ fn server_left_over(address: SocketAddr, folder: &std::path::Path) -> Result<Vec
     let fresh = Process::start(SocketAddr::from(([127, 0, 0, 1], 0)), &folder.join("fresh"))?;
     let fresh = server_figures(fresh.address, timeout).ok_or("the fresh server does not answer")?;
     let mut last = None;
-    for _ in 0..100 {
+    // An idle handler thread keeps its descriptors for 10 s.
+    for _ in 0..300 {
         last = server_figures(address, timeout);
         if last.is_some_and(|last| last.descriptors <= fresh.descriptors && last.fibers <= fresh.fibers) {
             return Ok(Vec::new());

@@ -28,6 +28,8 @@ impl Archiver {
     }
 
     fn await_writes_in_flight(&self) {
+        // A write that arrives within the same millisecond gets the same time.
+        time::sleep(Duration::from_millis(1));
         let deadline = self.group.call_deadline(FLIGHT_TIMEOUT);
         let options =
             RequestOptions { forwarding: Forwarding::ThroughOthers, ..RequestOptions::until(deadline) };

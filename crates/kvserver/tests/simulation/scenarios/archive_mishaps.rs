@@ -440,13 +440,14 @@ fn a_node_with_a_directory_of_its_own_is_reported_and_cannot_join() {
         assert!(refusal.contains("cannot join: it does not find"), "{refusal}");
         cluster.members(shard).iter().for_each(|member| member.kill());
 
-        let leader = cluster.leader(0);
-        cluster.archive().set_private(&leader);
-        leader.stop();
-        cluster.boot(&leader);
+        // A follower with a lower ID writes the archive, whichever node leads.
+        let node = &cluster.members(0)[2];
+        cluster.archive().set_private(node);
+        node.stop();
+        cluster.boot(node);
         sleep(25);
-        assert!(note(&leader).contains("does not find"), "{}", note(&leader));
-        assert_eq!(leader.verdict().unwrap(), "degraded");
+        assert!(note(node).contains("does not find"), "{}", note(node));
+        assert_eq!(node.verdict().unwrap(), "degraded");
     });
 }
 

@@ -210,7 +210,9 @@ fn a_script_that_ends_its_leaders_is_not_sent_to_a_third_one() {
         scenario(Layout { nodes: 5, ..Layout::default() }, |cluster| {
             let node = &cluster.followers(0)[0];
             cluster.set_priority(node, -1).unwrap();
-            cluster.set_latency(node, &(Duration::from_millis(10)..=Duration::from_millis(10)));
+            // The script may go through a third node, so no reply must leave a leader at once.
+            let latency = Duration::from_millis(10)..=Duration::from_millis(10);
+            cluster.machines().iter().for_each(|machine| cluster.set_latency(machine, &latency));
             let script = format!(r#"{command} "redis.log(2, 'text') return 1" 0"#);
             let mut client = node.connect();
             assert_eq!(client.call(&script), Value::Integer(1));
