@@ -209,6 +209,8 @@ fn left_over(before: &Figures) -> Vec<String> {
 
 /// Returns the resources that the server holds in addition to those of a new one.
 fn server_left_over(address: SocketAddr, folder: &std::path::Path) -> Result<Vec<String>, Failure> {
+    // The handler threads that have ended last each leave an eventfd open.
+    const KEPT_DESCRIPTORS: u64 = 8;
     let timeout = Duration::from_secs(5);
     let fresh = Process::start(SocketAddr::from(([127, 0, 0, 1], 0)), &folder.join("fresh"))?;
     let fresh = server_figures(fresh.address, timeout).ok_or("the fresh server does not answer")?;
@@ -216,7 +218,9 @@ fn server_left_over(address: SocketAddr, folder: &std::path::Path) -> Result<Vec
     // An idle handler thread keeps its descriptors for 10 s.
     for _ in 0..300 {
         last = server_figures(address, timeout);
-        if last.is_some_and(|last| last.descriptors <= fresh.descriptors && last.fibers <= fresh.fibers) {
+        if last.is_some_and(|last| {
+            last.descriptors <= fresh.descriptors + KEPT_DESCRIPTORS && last.fibers <= fresh.fibers
+        }) {
             return Ok(Vec::new());
         }
         time::sleep(Duration::from_millis(100));

@@ -41,7 +41,8 @@ impl Service for Target {
 
     fn dispatch(&self, method: &str) -> Dispatch {
         match method {
-            "inline" => Dispatch::Inline,
+            // Questions for the figures must not keep a handler thread alive.
+            "inline" | "figures" => Dispatch::Inline,
             "local" => Dispatch::Local,
             _ => Dispatch::Fiber,
         }
