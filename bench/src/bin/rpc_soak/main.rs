@@ -209,8 +209,8 @@ fn left_over(before: &Figures) -> Vec<String> {
 
 /// Returns the resources that the server holds in addition to those of a new one.
 fn server_left_over(address: SocketAddr, folder: &std::path::Path) -> Result<Vec<String>, Failure> {
-    // The handler threads that have ended last each leave an eventfd open.
-    const KEPT_DESCRIPTORS: u64 = 8;
+    // The runtime keeps the eventfd of an ended thread for the next one, which may start before it.
+    const KEPT_DESCRIPTORS: u64 = 2 * server::HANDLER_THREADS as u64;
     let timeout = Duration::from_secs(5);
     let fresh = Process::start(SocketAddr::from(([127, 0, 0, 1], 0)), &folder.join("fresh"))?;
     let fresh = server_figures(fresh.address, timeout).ok_or("the fresh server does not answer")?;

@@ -16,6 +16,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::figures::Figures;
 use crate::ledger::Executed;
 
+/// Each thread has descriptors. With few threads, a growth of descriptors shows a leak.
+pub(crate) const HANDLER_THREADS: usize = 4;
+
 pub(crate) const SERVICE: &str = "soak.Target";
 
 /// Bytes at the start of every request: the number of the call.
@@ -98,8 +101,11 @@ impl Service for Target {
 pub(crate) fn serve(listen: SocketAddr, ledger: &Path) -> Result<(), Box<dyn Error>> {
     let target = Target(Executed::append_to(ledger)?);
     let runtime = moon_bench::runtime::start(Runtime::builder().workers(1).name("server"))?;
-    let server = runtime
-        .block_on(move || Ok::<_, std::io::Error>(Server::builder().service(target).bind(listen)?.spawn()))?;
+    let server = runtime.block_on(move || {
+        Ok::<_, std::io::Error>(
+            Server::builder().handler_threads(HANDLER_THREADS).service(target).bind(listen)?.spawn(),
+        )
+    })?;
     println!("{}", server.local_addr());
     // The input closes when the program that started this one ends.
     std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink())?;
