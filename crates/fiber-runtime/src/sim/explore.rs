@@ -76,7 +76,7 @@ impl Explorer {
     /// `unsafe-sim`.
     #[cfg(feature = "unsafe-sim")]
     pub fn new(seeds: Range<u64>) -> Self {
-        // SAFETY: whoever enables the feature promises the condition for every simulation.
+        // SAFETY: a crate that enables the feature promises the condition for every simulation.
         unsafe { Explorer::with_seeds(seeds) }
     }
 

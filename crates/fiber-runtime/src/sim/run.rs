@@ -66,7 +66,7 @@ impl Sim {
     /// Works as [`Sim::with_seed`]. The program promises its condition by the feature `unsafe-sim`.
     #[cfg(feature = "unsafe-sim")]
     pub fn new(seed: u64) -> Self {
-        // SAFETY: whoever enables the feature promises the condition for every simulation.
+        // SAFETY: a crate that enables the feature promises the condition for every simulation.
         unsafe { Sim::with_seed(seed) }
     }
 

@@ -123,7 +123,7 @@ const KNOWN: &[&str] = &[
     "event_listener::InnerListener::wait_internal::PARKER",
     // The number under which the crate `thread_local` keeps the values of a thread, such as the
     // entered spans of `tracing-subscriber`. It is only ever copied out. Dropping the guard frees
-    // the number, and whoever gets it next inherits the values.
+    // the number, and its next owner inherits the values.
     "thread_local::thread_id::THREAD_GUARD",
     WITHOUT_DESTRUCTOR[0],
     WITHOUT_DESTRUCTOR[1],
