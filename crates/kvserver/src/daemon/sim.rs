@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
@@ -50,6 +51,11 @@ pub fn set_pace(pace: fn(Work)) {
 /// The JSON of `/verdict`. Called in a fiber of the node's host.
 pub fn verdict(node: &Node) -> serde_json::Value {
     node.reports.dashboard.verdict_json()
+}
+
+/// Returns the round trip for which the timeouts of a node allow.
+pub fn round_trip(node: &Node) -> Duration {
+    node.group.round_trip()
 }
 
 /// Returns the hash slot of a key.

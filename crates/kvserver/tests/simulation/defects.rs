@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use fiber_runtime::sim::{Host, network};
-use raft_core::core::Core;
 
 use crate::cluster::{Cluster, Defect};
 use crate::machine::Machine;
@@ -70,8 +69,6 @@ fn keep(
 }
 
 fn visit(cluster: &Cluster, machine: &Machine, direction: Direction, harm: impl Fn(&Host, &Host)) {
-    // Retransmissions and queues look like distance.
-    cluster.note_round_trip(Core::MAX_ROUND_TRIP);
     cluster.links_of(machine, |from, to| {
         let own = if from.host.ip() == machine.host.ip() { Direction::Out } else { Direction::In };
         if direction == own || direction == Direction::Both {

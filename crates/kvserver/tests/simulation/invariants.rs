@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::daemon::sim::{serves, slot, state_hashes};
+use kvserver::daemon::sim::{round_trip, serves, slot, state_hashes};
 
 use crate::cluster::Cluster;
 use crate::machine::Machine;
@@ -33,6 +33,8 @@ pub(crate) fn observe(run: &Run) {
                 is_known[machine.shard] = false;
                 continue;
             };
+            // Retransmissions and queues look like distance.
+            run.cluster.note_round_trip(round_trip(&node));
             if machine.is_witness() {
                 assert_eq!(
                     machine.status().map(|it| it.keys),

@@ -72,14 +72,18 @@ impl<'a> Session<'a> {
         while self.run.is_silent() {
             pause(100..500);
         }
-        let limit = self.run.longest_request();
-        let timeout = self.timeout;
+        let (run, timeout) = (self.run, self.timeout);
         let client = self.client();
         client.send(&requests.join("\n"));
         let mut outcomes = Vec::new();
         let mut receive = || {
             let began = trace::now();
-            let reply = client.receive(timeout.unwrap_or(limit));
+            // The limit grows with the round trip.
+            let left = || timeout.unwrap_or(run.longest_request()).saturating_sub(trace::now() - began);
+            let mut reply = client.receive(left());
+            while reply == Err(Silence::TimedOut) && !left().is_zero() {
+                reply = client.receive(left());
+            }
             if reply == Err(Silence::TimedOut) {
                 tracing::debug!("a client times out");
                 let is_late = timeout.is_none() && client.life.has_run_since(began);
