@@ -42,7 +42,7 @@ const PLENTY: u64 = 16 << 30;
 const BUSY_BYTES: u64 = 128 << 10;
 
 /// Interval in which a node with a full disk takes a snapshot, and a leader looks for a successor.
-/// Files are released no more often.
+/// Files are released no more often, except after a snapshot.
 const RELIEF_PERIOD: Duration = Duration::from_secs(2);
 
 /// An urgent snapshot that has failed is retried after this time.
@@ -204,9 +204,11 @@ impl SpaceWatch {
             replica.trigger_snapshot();
             history.triggered = now;
         }
-        if let Some(release) = plan.release.filter(|_| now >= history.released + RELIEF_PERIOD) {
+        let named = replica.disk_use().named_snapshot;
+        let may_release = now >= history.released.0 + RELIEF_PERIOD || named > history.released.1;
+        if let Some(release) = plan.release.filter(|_| may_release) {
             replica.release_files(release);
-            history.released = now;
+            history.released = (now, named);
         }
         // A follower whose snapshots do not end must not slow the cluster.
         let awaits_leader = self.group.config.is_witness
@@ -218,8 +220,9 @@ impl SpaceWatch {
         // Without new entries no snapshot begins, so nothing would end the pause.
         let status = replica.status();
         let can_save = is_saving || status.applied_index > status.snapshot_index;
-        replica.pause_catch_up(plan.pauses_catch_up && can_save && !is_stuck);
-        let limit = plan.pauses_after.filter(|_| !is_stuck);
+        let may_pause = !is_stuck && (can_save || !plan.pauses_catch_up);
+        replica.pause_catch_up(plan.pauses_catch_up && may_pause);
+        let limit = plan.pauses_after.filter(|_| may_pause);
         replica.pause_catch_up_at(limit.map(|bytes| replica.log_position() + bytes));
     }
 
@@ -315,10 +318,11 @@ struct History {
     blocked_since: Option<Instant>,
     /// What the log had written at the last check.
     wal_bytes: u64,
-    /// When the watch has last started a snapshot, released files, and relieved a full disk.
+    /// When the watch has last started a snapshot, and relieved a full disk.
     triggered: Instant,
-    released: Instant,
     relieved: Instant,
+    /// When it has last released files, and the snapshot that the log named then.
+    released: (Instant, Index),
 }
 
 impl History {
@@ -334,8 +338,8 @@ impl History {
             blocked_since: None,
             wal_bytes: 0,
             triggered: now,
-            released: now,
             relieved: now,
+            released: (now, 0),
         }
     }
 }

@@ -106,7 +106,8 @@ pub struct Plan {
     /// for none, because it would slow the cluster for ever.
     pub asked_rate: Option<u64>,
     pub pauses_catch_up: bool,
-    /// The bytes of log after which a follower pauses even before its next check.
+    /// The bytes of log after which a follower pauses even before its next check, and even if the
+    /// majority needs it. The rest of its room is for the snapshot that ends the pause.
     pub pauses_after: Option<u64>,
 }
 
@@ -147,6 +148,8 @@ pub fn plan(facts: &Facts) -> Plan {
     let as_limit = |rate: u64| (rate < UNLIMITED_RATE).then_some(rate.max(MIN_RATE));
     let is_large_enough = (available + log).saturating_sub(needed) >= snapshot / 4 + log_floor;
     let can_recover = is_large_enough && available >= snapshot && free >= log_floor;
+    let awaits_snapshot = is_saving || is_due;
+    let overdrawn = if awaits_snapshot { needed.saturating_sub(available) } else { 0 };
     Plan {
         min_free,
         starts_snapshot: is_due && !is_saving && !is_blocked && available >= snapshot,
@@ -155,8 +158,8 @@ pub fn plan(facts: &Facts) -> Plan {
         release: if room == 0 { Some(Release::All) } else { is_blocked.then_some(Release::Unused) },
         own_rate: as_limit(disk_rate.min(limit_rate)),
         asked_rate: as_limit(disk_rate).filter(|_| can_recover),
-        pauses_catch_up: room == 0 && can_recover && (is_saving || is_due),
-        pauses_after: can_recover.then_some(room + reserve / 4),
+        pauses_catch_up: room == 0 && can_recover && awaits_snapshot,
+        pauses_after: can_recover.then_some((room + reserve / 4).saturating_sub(overdrawn)),
     }
 }
 

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 
-use crate::core::{Body, EntryId, Index, Message};
+use crate::core::{Body, Entry, EntryId, EntryKind, Index, Message};
 use crate::wal;
 
 use super::event::ReplicaEvent;
@@ -118,8 +118,9 @@ impl<S: StateMachine> Replica<S> {
         self.shared.disk.pauses_catch_up.store(is_paused, Ordering::Relaxed);
     }
 
-    /// Makes this node pause, as [`Replica::pause_catch_up`] does, once [`Replica::log_position`]
-    /// has reached `position`. A fast log could otherwise fill the disk between two checks.
+    /// Makes this follower take no further command once [`Replica::log_position`] has reached
+    /// `position`, even if the majority needs it. Commands then wait for its snapshot. Without the
+    /// room for that snapshot, they would wait for ever.
     pub fn pause_catch_up_at(&self, position: Option<u64>) {
         self.shared.disk.pauses_at.store(position.map_or(0, |it| it.max(1)), Ordering::Relaxed);
     }
@@ -235,28 +236,38 @@ impl DiskState {
         self.marks.lock(|marks| marks.snapshot_room).filter(|room| *room < bytes)
     }
 
-    /// Whether the node pauses. `position` returns that of the log.
+    /// Whether [`DiskState::drop_paused`] may drop anything. `position` returns that of the log.
     #[inline]
     pub(super) fn is_paused(&self, position: impl FnOnce() -> u64) -> bool {
+        self.pauses_catch_up.load(Ordering::Relaxed) || self.is_at_limit(position)
+    }
+
+    #[inline]
+    fn is_at_limit(&self, position: impl FnOnce() -> u64) -> bool {
         let limit = self.pauses_at.load(Ordering::Relaxed);
-        self.pauses_catch_up.load(Ordering::Relaxed) || limit > 0 && position() >= limit
+        limit > 0 && position() >= limit
     }
 
-    /// Drops the messages that [`Replica::pause_catch_up`] describes. The own log ends at `last`.
+    /// Drops the messages that [`Replica::pause_catch_up`] and [`Replica::pause_catch_up_at`]
+    /// describe. The own log ends with the entry `last`, at `position`.
     #[cold]
-    pub(super) fn drop_paused(&self, messages: &mut Vec<Message>, last: Index) {
-        messages.retain(|message| self.is_needed(message, last));
+    pub(super) fn drop_paused(&self, messages: &mut Vec<Message>, last: Index, position: u64) {
+        let is_at_limit = self.is_at_limit(|| position);
+        messages.retain(|message| self.is_needed(message, last, is_at_limit));
     }
 
-    fn is_needed(&self, message: &Message, last: Index) -> bool {
+    fn is_needed(&self, message: &Message, last: Index, is_at_limit: bool) -> bool {
         let Body::AppendEntries(append) = &message.body else { return true };
         if last < append.commit_index {
             // Even an append without entries gets no answer, because a rejection would make the
             // leader send its whole window again and again.
             return false;
         }
-        let Some(first) = append.entries.first() else { return true };
-        if first.id.index <= append.commit_index {
+        let Some(first) = append.entries.first().filter(|_| !append.is_trial()) else { return true };
+        // A new leader may be unable to take a snapshot until its first entry is committed.
+        let is_new_command =
+            |entry: &Entry| entry.kind == EntryKind::Command && entry.id.term == message.term;
+        if first.id.index <= append.commit_index || is_at_limit && is_new_command(first) {
             return false;
         }
         let now = time::now();

@@ -354,7 +354,7 @@ impl<S: StateMachine> Replica<S> {
         }
         let Err(mut messages) = self.shared.set_aside(messages) else { return };
         if self.shared.disk.is_paused(|| self.shared.wal_written()) {
-            self.shared.disk.drop_paused(&mut messages, self.shared.last_entry().index);
+            self.shared.disk.drop_paused(&mut messages, self.shared.last_entry().index, self.log_position());
         }
         let count = messages.len() as u64;
         let bytes = messages.iter().map(entry_bytes).sum();

@@ -202,6 +202,19 @@ fn a_follower_without_room_pauses_its_catch_up_until_a_snapshot_is_complete() {
 }
 
 #[test]
+fn a_follower_that_obeys_its_pause_keeps_the_room_of_its_snapshot() {
+    let mut facts = saving(tight(300), 0, 1);
+    // Each check allows some more bytes, until one allows none.
+    for _ in 0..2 {
+        let taken = plan(&facts).pauses_after.unwrap();
+        facts = Facts { free: facts.free - taken, log: facts.log + taken, ..facts };
+    }
+    let plan = plan(&facts);
+    assert_eq!(plan.pauses_after, Some(0));
+    assert!(facts.free > plan.min_free && plan.min_free > facts.snapshot, "{facts:?}");
+}
+
+#[test]
 fn a_follower_whose_disk_is_too_small_does_not_slow_the_cluster() {
     assert!(plan(&tight(100)).asked_rate.is_some());
     let small = plan(&Facts { free: tight(100).free - 200 * MIB, ..tight(100) });

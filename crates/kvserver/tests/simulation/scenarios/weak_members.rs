@@ -38,20 +38,20 @@ fn await_catch_up(leader: &Machine, member: &Machine) {
 
 #[test]
 fn writes_wait_for_the_disk_of_a_witness_only_while_commits_need_it() {
-    for is_needed in [false, true] {
+    for (is_needed, pause) in [(false, 6), (true, 6), (true, 12)] {
         scenario(with_witness(SHORT_LOG), |cluster| {
             let (leader, witness) = (cluster.leader(0), witness(cluster));
             let mut client = leader.connect();
             (0..40).for_each(|key| set(&mut client, key, 12_000));
             await_catch_up(&leader, &witness);
-            // About what the formula of the manual asks for: two snapshots, and the longest log.
-            witness.disk().set_capacity(Some(3 << 20));
+            // That holds two snapshots, but not the longest log.
+            witness.disk().set_capacity(Some(2 << 20));
             if is_needed {
                 cluster.followers(0)[0].kill();
             }
             for key in 0..300 {
                 set(&mut client, key % 40, 12_000);
-                time::sleep(Duration::from_millis(6));
+                time::sleep(Duration::from_millis(pause));
             }
             let [delayed, named] =
                 leader.metrics(["kv_disk_throttled_writes_total", "kv_disk_throttling_member{member=\"2\"}"]);
@@ -59,6 +59,21 @@ fn writes_wait_for_the_disk_of_a_witness_only_while_commits_need_it() {
             await_catch_up(&leader, &witness);
         });
     }
+}
+
+#[test]
+fn a_needed_witness_keeps_the_room_for_a_snapshot_that_comes_slowly() {
+    scenario(with_witness(SHORT_LOG), |cluster| {
+        let (leader, witness) = (cluster.leader(0), witness(cluster));
+        let mut client = leader.connect();
+        (0..40).for_each(|key| set(&mut client, key, 12_000));
+        await_catch_up(&leader, &witness);
+        witness.disk().set_capacity(Some(2 << 20));
+        cluster.followers(0)[0].kill();
+        network::limit_rate(&leader.host, &witness.host, 600_000);
+        (0..300).for_each(|key| set(&mut client, key % 40, 12_000));
+        assert_eq!(witness.metric("kv_disk_full"), 0.0);
+    });
 }
 
 #[test]

@@ -141,6 +141,14 @@ enum Stage {
     Arrived,
 }
 
+#[cfg(feature = "replica")]
+impl AppendEntries {
+    /// Whether this is a trial or its echo, which no log takes.
+    pub(crate) fn is_trial(&self) -> bool {
+        matches!(self.prev.index, TRIAL | REPLY)
+    }
+}
+
 impl Link {
     /// Notes that bytes have reached the voter, which is worth `ticks`.
     fn note_movement(&mut self, ticks: u32) {
