@@ -22,6 +22,8 @@ use super::segment;
 /// their names gets no record that is ahead of them.
 const NAME: &str = "0000000000000000.end";
 
+const ACCEPT_LOSS: &str = "if no other node and no backup has the data, remove that file to accept the loss";
+
 const MARK: u64 = u64::from_le_bytes(*b"MOONEND\0");
 const FORMAT: u32 = 1;
 
@@ -47,27 +49,25 @@ pub(super) struct End {
 }
 
 impl End {
-    /// Reads the record in `dir`. `None` if there is none that holds. A damaged record is skipped,
-    /// because it has no data and the log may be whole.
+    /// Reads the record in `dir`. `None` if there is none that holds. An unusable record is damage,
+    /// because its cause may have shortened the log, too.
     pub(super) fn read(disk: &impl Disk, dir: &Path) -> Result<Option<End>, WalError> {
         let path = dir.join(NAME);
         let mut bytes = [0; BYTES];
         let is_valid = match twice(|| disk.open(&path)?.read_exact_at(&mut bytes, 0)) {
-            Ok(()) => {
-                u64_at(&bytes, MAGIC) == MARK
-                    && u32_at(&bytes, VERSION) == FORMAT
-                    && u32_at(&bytes, CRC) == crc32c::crc32c(&bytes[..CRC])
-            }
+            Ok(()) => u64_at(&bytes, MAGIC) == MARK && u32_at(&bytes, CRC) == crc32c::crc32c(&bytes[..CRC]),
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof || is_damage(&error) => false,
             Err(error) => return Err(WalError::io("read", &path)(error)),
         };
-        if !is_valid {
-            tracing::warn!(path = %path.display(), "the record of the log's end is unusable, so a lost end is not detected");
-            return Ok(None);
+        // Without syncs, a power cut may leave anything in the file.
+        if !is_valid && disk.unsynced_boot() == 0 {
+            let expected = format!("a record of the log's end ({ACCEPT_LOSS})");
+            return Err(WalError::corrupt(&path, 0, expected, "unusable bytes"));
         }
         let boot = u64_at(&bytes, BOOT);
-        let holds = boot == 0 || boot == disk.unsynced_boot();
+        let holds =
+            is_valid && u32_at(&bytes, VERSION) == FORMAT && [0, disk.unsynced_boot()].contains(&boot);
         Ok(holds.then(|| End {
             store: u64_at(&bytes, STORE),
             segment: u64_at(&bytes, SEGMENT),
@@ -86,8 +86,7 @@ impl End {
             _ => (0, "no such file".to_owned()),
         };
         let expected = format!(
-            "the log up to batch {}, as {} records (if no other node and no backup has the data, remove that file to \
-             accept the loss)",
+            "the log up to batch {}, as {} records ({ACCEPT_LOSS})",
             self.batch,
             dir.join(NAME).display()
         );
@@ -120,17 +119,13 @@ impl<D> Clone for EndFile<D> {
 }
 
 impl<D: Disk> EndFile<D> {
-    /// Continues the file that has `recorded`. Removes one that has no record of this log.
+    /// Continues the file that has `recorded`, or replaces one that has no record of this log.
     pub(super) fn new(disk: &Arc<D>, dir: &Path, recorded: Option<End>) -> EndFile<D> {
-        if recorded.is_none() {
-            // An unreadable block may refuse a write. If the file stays, it is overwritten.
-            let _ = disk.remove(&dir.join(NAME));
-        }
         EndFile { disk: Arc::clone(disk), dir: dir.to_owned(), recorded }
     }
 
     /// Makes the record of `end` durable, unless it is. The record lies in one sector, so a power
-    /// cut leaves the old one or the new one.
+    /// cut leaves the old one or the new one. The first record gets its name when it is durable.
     ///
     /// # Errors
     /// [`NotWritten::Failed`] if the disk fails. A directory that is gone is no such error: the
@@ -140,21 +135,27 @@ impl<D: Disk> EndFile<D> {
             return Ok(());
         }
         let path = self.dir.join(NAME);
-        let file = self.open(&path).map_err(WalError::io("open", &path)).map_err(NotWritten::NoRoom)?;
+        let unfinished = path.with_extension(segment::TEMP_EXTENSION);
+        let (file, is_new) = match self.disk.open(&path) {
+            Ok(file) if self.recorded.is_some() => (Ok(file), false),
+            Err(error) if error.kind() != io::ErrorKind::NotFound && self.recorded.is_some() => {
+                (Err(error), false)
+            }
+            _ => {
+                // An earlier attempt may have left its file.
+                let _ = self.disk.remove(&unfinished);
+                (self.disk.create(&unfinished), true)
+            }
+        };
+        let file = file.map_err(WalError::io("open", &path)).map_err(NotWritten::NoRoom)?;
         let written = file.write_at(&end.encode(self.disk.unsynced_boot()), 0);
         written.map_err(WalError::io("write", &path)).map_err(NotWritten::before_anything)?;
         file.sync_data().map_err(WalError::io("sync", &path)).map_err(NotWritten::before_anything)?;
+        if is_new {
+            let named = self.disk.rename(&unfinished, &path).and_then(|()| self.disk.sync_dir(&self.dir));
+            named.map_err(WalError::io("create", &path)).map_err(NotWritten::NoRoom)?;
+        }
         self.recorded = Some(end);
         Ok(())
-    }
-
-    fn open(&self, path: &Path) -> io::Result<D::File> {
-        let file = match self.disk.open(path) {
-            Ok(file) if self.recorded.is_some() => return Ok(file),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => self.disk.create(path)?,
-            opened => opened?,
-        };
-        self.disk.sync_dir(&self.dir)?;
-        Ok(file)
     }
 }

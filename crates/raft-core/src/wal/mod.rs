@@ -95,8 +95,9 @@
 //!    to another place is not valid there.
 //!
 //! A log that ends before its recorded end is damaged, whatever follows its last batch. The end is
-//! recorded when the log is dropped, and by the [writer loop](run) about a second after a batch. A
-//! log without a usable record of its own, such as one of an earlier release, opens and gets one.
+//! recorded when the log is dropped, and by the [writer loop](run) about a second after a batch. An
+//! unusable record is damage, too. A log without a record of its own, such as one of an earlier
+//! release, opens and gets one.
 //!
 //! A later batch that does not verify is *torn* if one of its sectors is all zeros, nothing after
 //! it verifies, and it is in the last segment. It is cut off, because no promise depends on it.

@@ -109,7 +109,7 @@ fn removing_the_record_accepts_the_loss() {
 }
 
 #[test]
-fn a_log_without_a_usable_record_opens_and_gets_one() {
+fn a_log_without_a_record_gets_one_and_an_unusable_record_is_damage() {
     let disk = SimDisk::new(1);
     write_up_to(&disk, 3);
     let longer = SimDisk::new(2);
@@ -125,11 +125,18 @@ fn a_log_without_a_usable_record_opens_and_gets_one() {
         assert!(detects_loss(&image));
     };
     mend(&|image| image.remove(&record()).unwrap());
-    mend(&|image| image.make_unreadable(&record(), 0));
     mend(&|image| image.damage(&record(), |content| *content = longer.content(&record()).unwrap()));
+
+    let refuse = |damage: &dyn Fn(&SimDisk)| {
+        let image = disk.fork();
+        damage(&image);
+        zero_last_sector(&image);
+        assert!(open(&image).map(drop).unwrap_err().is_corruption());
+    };
+    refuse(&|image| image.make_unreadable(&record(), 0));
     for byte in 0..48 {
-        mend(&|image| image.flip_bit(&record(), byte, 6));
-        mend(&|image| image.damage(&record(), |content| content.truncate(byte)));
+        refuse(&|image| image.flip_bit(&record(), byte, 6));
+        refuse(&|image| image.damage(&record(), |content| content.truncate(byte)));
     }
 }
 
