@@ -9,7 +9,6 @@
 //! |---|---|---|
 //! | recorded | the list of members | with the member |
 //! | configured | the application, at the start | with the member |
-//! | further | the application | by the application |
 //! | confirmed | the application, which has found the node there | by a new recorded one, or by silence as a learnt one |
 //! | learnt | the node itself | by its next ones, or after [`SILENCE_TIMEOUT`] unless it is a member |
 //!
@@ -63,7 +62,6 @@ pub(crate) enum Connections {
 struct Entry<A> {
     recorded: Option<A>,
     configured: Option<A>,
-    further: Option<A>,
     confirmed: Option<A>,
     learnt: Vec<A>,
     /// The address that is tried first, if the entry still has it.
@@ -91,15 +89,9 @@ impl<A: Clone + PartialEq> AddressBook<A> {
             .flat_map(|(id, entry)| entry.all().map(|it| (*id, it, entry.configured.as_ref() == Some(it))))
     }
 
-    /// Replaces all addresses of a node but the further one.
+    /// Replaces all addresses of a node.
     pub(crate) fn configure(&mut self, id: NodeId, address: A) {
-        let entry = self.entry(id);
-        *entry = Entry { configured: Some(address), further: entry.further.take(), ..Entry::new() };
-    }
-
-    pub(crate) fn set_further(&mut self, id: NodeId, further: Option<A>) {
-        self.entry(id).further = further;
-        self.remove_if_empty(id);
+        *self.entry(id) = Entry { configured: Some(address), ..Entry::new() };
     }
 
     /// Notes that a node is a member, for which the list has `address`.
@@ -208,7 +200,6 @@ impl<A: Clone + PartialEq> Entry<A> {
         Entry {
             recorded: None,
             configured: None,
-            further: None,
             confirmed: None,
             learnt: Vec::new(),
             first: None,
@@ -218,8 +209,7 @@ impl<A: Clone + PartialEq> Entry<A> {
     }
 
     fn all(&self) -> impl Iterator<Item = &A> {
-        let given = self.recorded.iter().chain(&self.configured).chain(&self.further);
-        given.chain(&self.confirmed).chain(&self.learnt)
+        self.recorded.iter().chain(&self.configured).chain(&self.confirmed).chain(&self.learnt)
     }
 
     fn addresses(&self) -> Vec<A> {

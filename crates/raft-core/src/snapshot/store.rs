@@ -186,23 +186,6 @@ impl<D: Disk> SnapshotStore<D> {
         Ok(SnapshotReader { file, next: state.start, end: state.end, damage: None })
     }
 
-    /// Opens the newest valid snapshot, if there is one. Damaged ones are skipped.
-    ///
-    /// # Errors
-    /// Errors of the file system.
-    pub fn newest_valid(&self) -> Result<Option<SnapshotReader<D>>, SnapshotError> {
-        for id in self.list()? {
-            match self.reader(id) {
-                Ok(reader) => return Ok(Some(reader)),
-                Err(error @ (SnapshotError::Corrupt { .. } | SnapshotError::Version { .. })) => {
-                    tracing::warn!(%error, "a snapshot is not usable");
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(None)
-    }
-
     /// Removes the snapshots older than the newest [`SnapshotStoreConfig::keep`] ones up to
     /// `named`, the one that the log names. Newer ones stay, because the log may name them later.
     /// Those after `applied` stay, too: the state machine may be about to read them.
@@ -225,22 +208,8 @@ impl<D: Disk> SnapshotStore<D> {
     ) -> Result<(), SnapshotError> {
         let known = self.list()?.into_iter().filter(|id| id.index <= named.index);
         let old = known.skip(self.config.keep.max(1));
-        self.remove_all(old.filter(|id| id.index <= applied && !needed.contains(id)))
-    }
-
-    /// Removes snapshots that are newer than `named`, the one that the log names. At a start they
-    /// are never needed again.
-    ///
-    /// # Errors
-    /// Errors of the file system.
-    pub fn remove_newer(&self, named: Option<EntryId>) -> Result<(), SnapshotError> {
-        let index = named.map_or(0, |id| id.index);
-        self.remove_all(self.list()?.into_iter().filter(|id| id.index > index))
-    }
-
-    fn remove_all(&self, ids: impl Iterator<Item = EntryId>) -> Result<(), SnapshotError> {
         let mut is_changed = false;
-        for id in ids {
+        for id in old.filter(|id| id.index <= applied && !needed.contains(id)) {
             let path = self.path(id);
             match self.disk.remove(&path) {
                 Ok(()) => is_changed = true,

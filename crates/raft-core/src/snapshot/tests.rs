@@ -95,7 +95,7 @@ fn a_saved_snapshot_can_be_loaded() {
         save(&store, &meta, &state);
         assert_eq!(load(&store, meta.last).unwrap(), state);
     }
-    assert_eq!(store.newest_valid().unwrap().unwrap().meta().last.index, 600_001);
+    assert_eq!(store.list().unwrap()[0].index, 600_001);
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn a_crash_while_saving_leaves_the_older_snapshot_or_the_newer() {
     for point in disk.take_history() {
         for _ in 0..50 {
             let after = store(&point.crash());
-            let newest = after.newest_valid().unwrap().unwrap().meta().last;
+            let newest = after.list().unwrap()[0];
             let expected = if newest.index == 9 { &new } else { &old };
             assert_eq!(&load(&after, newest).unwrap(), expected);
             assert_eq!(load(&after, meta(1, 5).last).unwrap(), old);
@@ -135,7 +135,7 @@ fn an_empty_file_is_no_snapshot() {
     let path = store.path(meta(1, 9).last);
     disk.create(&path).unwrap();
     assert!(matches!(store.reader(meta(1, 9).last), Err(SnapshotError::Corrupt { .. })));
-    assert_eq!(store.newest_valid().unwrap().unwrap().meta().last.index, 5);
+    assert_eq!(load(&store, meta(1, 5).last).unwrap(), b"state");
 }
 
 #[test]
@@ -183,8 +183,7 @@ fn the_newest_are_kept_and_unfinished_ones_removed() {
     assert_eq!(indices(&store), [20, 14, 9], "two up to the one the log names, and the newer one");
     let reopened = self::store(&disk);
     assert_eq!(disk.paths().len(), 3, "{:?}", disk.paths());
-    reopened.remove_newer(Some(meta(1, 14).last)).unwrap();
-    assert_eq!(indices(&reopened), [14, 9]);
+    assert_eq!(indices(&reopened), [20, 14, 9]);
 }
 
 #[test]
@@ -548,9 +547,8 @@ fn a_snapshot_of_another_group_is_refused_and_not_taken_for_damage() {
     let list = Membership::new(5, [0, 2].map(|id| Member::new(NodeId(id)).with(Standing::Voter))).encode();
     let behind_voters = [&(list.len() as u32).to_le_bytes()[..], &7_u32.to_le_bytes(), &list].concat();
     let store = store_with(file_of_version(2, &behind_voters, b"state"));
-    save(&store, &meta(1, 4), b"older");
     let error = store.reader(meta(1, 5).last).map(drop).unwrap_err();
     let reason = "it belongs to Raft group 7, and this program keeps group 0 only";
     assert!(error.to_string().ends_with(reason), "{error}");
-    assert!(store.newest_valid().is_err(), "an older state must not take its place");
+    assert!(!matches!(error, SnapshotError::Corrupt { .. }), "{error}");
 }

@@ -31,31 +31,12 @@ pub struct RaftService<S: StateMachine> {
     replica: Replica<S>,
     cluster: u64,
     refused: AtomicU64,
-    filter: Option<Filter>,
 }
-
-/// See [`RaftService::with_filter`].
-type Filter = Box<dyn Fn(u64, &Message) -> bool + Send + Sync>;
 
 impl<S: StateMachine> RaftService<S> {
     /// Receives the messages that members of `cluster` send to `replica`.
     pub fn new(replica: Replica<S>, cluster: u64) -> RaftService<S> {
-        RaftService { replica, cluster, refused: AtomicU64::new(0), filter: None }
-    }
-
-    /// Drops each message for which `filter` returns false. It gets the incarnation of the sender's
-    /// data directory, or 0 if the sender names none, and must not block. A sender counts in the
-    /// majority of a read point, and its address is learnt, only if its answer to a heartbeat would
-    /// pass.
-    pub fn with_filter(
-        self,
-        filter: impl Fn(u64, &Message) -> bool + Send + Sync + 'static,
-    ) -> RaftService<S> {
-        let shared = self.replica.shared.clone();
-        let filter = move |incarnation, message: &Message| {
-            shared.stop_on_panic("message-filter", || filter(incarnation, message))
-        };
-        RaftService { filter: Some(Box::new(filter)), ..self }
+        RaftService { replica, cluster, refused: AtomicU64::new(0) }
     }
 
     /// Refuses a frame that cannot be decoded or is not for this node: peers are not trusted.
@@ -106,7 +87,6 @@ impl<S: StateMachine> RaftService<S> {
 
     fn admits(&self, incarnation: u64, message: &Message) -> bool {
         self.replica.roster().is_none_or(|roster| roster.admits(incarnation, message))
-            && self.filter.as_ref().is_none_or(|filter| filter(incarnation, message))
     }
 
     /// Answers a question about this node. The caller may have data with another cluster ID.

@@ -108,16 +108,6 @@ impl RpcTransport {
         });
     }
 
-    /// Sets the places at which a node is tried when its recorded address does not answer. They
-    /// replace those of an earlier call; `None` removes them. The node need not be a member, and
-    /// keeps these places and its channel when the list of members changes.
-    pub fn set_further_places(&self, id: NodeId, further: Option<Target>) {
-        self.peers.change(id, |book| {
-            book.set_further(id, further);
-            Connections::Stay
-        });
-    }
-
     /// Sets the address that this node advertises to its peers. Without this call, it advertises
     /// the address that the server of its [`RaftService`](super::RaftService) has bound, and its
     /// address in the list of members. Use it if neither is right, as for a node behind NAT that

@@ -443,10 +443,10 @@ fn a_snapshot_is_written_with_a_lower_priority() {
 }
 
 #[test]
-fn transport_reaches_a_name_then_further_places_and_keeps_those_of_a_node_that_is_no_member() {
+fn transport_reaches_a_recorded_name_and_then_the_configured_address() {
     crate::testing::start(Runtime::builder().workers(1)).unwrap().block_on(|| {
         let serve = || fiber_rpc::Server::builder().bind(([127, 0, 0, 1], 0).into()).unwrap().spawn();
-        let (recorded, further, id) = (serve(), serve(), NodeId(1));
+        let (recorded, configured, id) = (serve(), serve(), NodeId(1));
         let transport = RpcTransport::new(CLUSTER, &BTreeMap::new(), &fiber_rpc::ChannelConfig::default());
         let reaches = |server: &fiber_rpc::ServerHandle| {
             let (channel, deadline) = (transport.channel(id).unwrap(), soon());
@@ -458,14 +458,13 @@ fn transport_reaches_a_name_then_further_places_and_keeps_those_of_a_node_that_i
         let (mut member, mut members) = (crate::core::Member::new(id), Membership::default());
         member.addresses = vec![format!("localhost:{}", recorded.local_addr().port())];
         members.set(member);
+        transport.set_address(id, configured.local_addr());
+        reaches(&configured);
         transport.add_peers(&members);
-        transport.set_further_places(id, Some(further.local_addr().into()));
         reaches(&recorded);
         recorded.shutdown(soon());
-        reaches(&further);
+        reaches(&configured);
         transport.keep_peers(&Membership::default());
-        reaches(&further);
-        transport.set_further_places(id, None);
         assert!(transport.channel(id).is_none());
     });
 }

@@ -48,29 +48,14 @@ impl<D: Disk> Wal<D> {
         config: WalConfig,
         beginning: Beginning,
     ) -> Result<(Wal<D>, Recovered), WalError> {
-        Wal::open_checked(disk, dir, config, beginning, |_, _| Ok(()))
-    }
-
-    /// As [`Wal::open_or_begin`]. `check` gets the owner and the contents of the log, and may
-    /// refuse it. Nothing is written before that. A log that does not exist yet is not checked.
-    ///
-    /// # Errors
-    /// As [`Wal::open`], and that of `check`.
-    pub fn open_checked<E: From<WalError>>(
-        disk: Arc<D>,
-        dir: impl Into<PathBuf>,
-        config: WalConfig,
-        beginning: Beginning,
-        check: impl FnOnce(Option<&Identity>, &Recovered) -> Result<(), E>,
-    ) -> Result<(Wal<D>, Recovered), E> {
-        let check =
-            |identity: Option<&Identity>, recovered: &Recovered, _: &Evicted| check(identity, recovered);
-        Wal::open_within(disk, dir.into(), config, beginning, None, check)
+        Wal::open_within(disk, dir.into(), config, beginning, None, |_, _, _| Ok(()))
             .map(|(wal, recovered, _)| (wal, recovered))
     }
 
-    /// As [`Wal::open_checked`], but returns only about `memory_limit` bytes of committed entries.
-    /// [`Wal::reader`] reads those before them.
+    /// As [`Wal::open_or_begin`], but returns only about `memory_limit` bytes of committed entries.
+    /// [`Wal::reader`] reads those before them. `check` gets the owner and the contents of the log,
+    /// and may refuse it. Nothing is written before that. A log that does not exist yet is not
+    /// checked.
     pub(crate) fn open_within<E: From<WalError>>(
         disk: Arc<D>,
         dir: PathBuf,
