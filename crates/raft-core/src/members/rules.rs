@@ -362,7 +362,7 @@ fn last_resort(facts: Facts<'_>, peers: &[Peer<'_>]) -> Situation {
          {} there",
         facts.conf.program.recover
     );
-    Situation { text, shortage: Shortage { has_no_data: false, survivor: Some(best.0) } }
+    Situation { text, shortage: Shortage { has_no_data: false, survivor: Some(best.0) }, is_outside: false }
 }
 
 /// Damaged files may be the last copy, so they give way only to data of the others.
@@ -461,6 +461,7 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
         ).into(),
         None => facts.peers().find(|peer| is_rival(data, peer)).map(|rival| rivalry(facts, rival)).unwrap_or_default().into(),
     };
+    let situation = Situation { is_outside: newest.members.get(own.id).is_none(), ..situation };
     let is_unrecorded = data.members.get(own.id).is_some_and(|listed| !is_recorded(listed, own.incarnation));
     let upkeep = match data.leader {
         Some(leader) if leader == own.id => upkeep(facts, data, &peers),

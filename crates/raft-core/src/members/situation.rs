@@ -16,12 +16,14 @@ pub(crate) struct Situation {
     /// What an operator should know; mostly empty.
     pub(crate) text: String,
     pub(crate) shortage: Shortage,
+    /// Whether the newest list lacks this node. Its own log may still have it.
+    pub(crate) is_outside: bool,
 }
 
 impl Situation {
     /// The situation of a node that has no data, and knows no cluster of its own.
     pub(crate) fn without_data(text: String) -> Situation {
-        Situation { text, shortage: Shortage { has_no_data: true, survivor: None } }
+        Situation { text, shortage: Shortage { has_no_data: true, survivor: None }, is_outside: false }
     }
 
     /// Returns this situation with `start` before its text.
@@ -32,6 +34,6 @@ impl Situation {
 
 impl From<String> for Situation {
     fn from(text: String) -> Situation {
-        Situation { text, shortage: Shortage::default() }
+        Situation { text, ..Situation::default() }
     }
 }

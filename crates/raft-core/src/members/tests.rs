@@ -501,6 +501,24 @@ fn a_log_without_a_cluster_id_does_not_replace_a_listed_directory() {
 }
 
 #[test]
+fn a_node_without_a_list_says_what_to_do_and_is_not_the_one_to_recover() {
+    let unlisted = |id| changed(member(id, &[]), |data| data.last = EntryId::default());
+    case(unlisted(0), []).says("Serve", "it has not received the members yet");
+    let founder = changed(member(1, &[0, 1, 2, 3, 4]), |data| data.last = EntryId::default());
+    case(empty(0), [founder, unlisted(2)]).says("Wait", "stop node 1 and run");
+}
+
+#[test]
+fn a_leader_records_another_directory_only_if_the_others_can_vote_and_never_its_own() {
+    let node = |id| changed(member(id, &[0, 1, 2]), |data| data.leader = Some(NodeId(0)));
+    let replaced = |id| NodeInfo { incarnation: 50, ..node(id) };
+    case(node(0), [replaced(1), node(2)]).says("Serve", "node 1 has another data directory");
+    let forgetful = changed(node(2), |data| data.remembers = false);
+    case(node(0), [replaced(1), forgetful]).says("Serve", "upkeep: Later");
+    case(replaced(0), [node(1), node(2)]).says("Serve", "upkeep: TransferLeadership");
+}
+
+#[test]
 fn a_reply_is_decoded_as_it_was_encoded_and_every_cut_is_noticed() {
     let whole = with_claim(led(member(0, &[0, 1, 2])), claim_of(2));
     for node in [whole, empty(1), NodeInfo { holds: Holds::Damage, ..empty(2) }] {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::channel::SendTimeoutError;
 use fiber_runtime::sync::oneshot;
-use fiber_runtime::{FiberBuilder, time};
+use fiber_runtime::time;
 
 use crate::core::{ChangeRefused, Member, Membership, NodeId, PROTOCOL, Role};
 use crate::members::changes::{objection_to_change, too_old};
@@ -65,7 +65,6 @@ impl<S: StateMachine> Replica<S> {
         is_forced: bool,
         deadline: Instant,
     ) -> Result<Arc<Membership>, ChangeError> {
-        let program = self.roster().map_or_else(Program::default, |roster| roster.conf().program);
         loop {
             self.check_leadership()?;
             let base = self.members();
@@ -73,7 +72,7 @@ impl<S: StateMachine> Replica<S> {
                 let mut target = Membership::clone(&base);
                 self.shared.stop_on_panic("change-members", || edit(&mut target));
                 self.complete(&base, &mut target, is_forced, deadline)?;
-                if let Some(reason) = objection_to_change(&program, &base, &target, is_forced) {
+                if let Some(reason) = objection_to_change(&self.program(), &base, &target, is_forced) {
                     return Err(ChangeError::Unsafe(reason));
                 }
                 let may_change = is_forced || self.check_majority(&base, &target, deadline)?;
@@ -86,6 +85,10 @@ impl<S: StateMachine> Replica<S> {
             }
             time::sleep(PAUSE);
         }
+    }
+
+    fn program(&self) -> Program {
+        self.roster().map_or_else(Program::default, |roster| roster.conf().program)
     }
 
     fn check_leadership(&self) -> Result<(), ChangeError> {
@@ -126,7 +129,11 @@ impl<S: StateMachine> Replica<S> {
                 member.incarnation = incarnation;
                 member.application = member.application.max(application);
             }
-            member.protocol = member.protocol.max(before.map_or(0, |it| it.protocol));
+            member.protocol = match before {
+                Some(before) => member.protocol.max(before.protocol),
+                None if is_forced || member.protocol == PROTOCOL => PROTOCOL,
+                None => self.ask_protocol(&member, deadline),
+            };
             target.set(member);
         }
         Ok(())
@@ -178,6 +185,19 @@ impl<S: StateMachine> Replica<S> {
         inquirer.ask(id, address, &Question::default(), deadline).map(|reply| reply.node)
     }
 
+    /// Asks a new node which protocol its program knows. 0 if it does not answer.
+    fn ask_protocol(&self, member: &Member, deadline: Instant) -> u16 {
+        let end = self.ask_deadline(deadline);
+        let ask = || self.transport.protocol(self.id(), member, end);
+        loop {
+            match self.shared.stop_on_panic("ask-protocol", ask) {
+                Ok(protocol) => return protocol,
+                Err(_) if time::now() + PAUSE < end => time::sleep(PAUSE),
+                Err(_) => return 0,
+            }
+        }
+    }
+
     fn ask_deadline(&self, deadline: Instant) -> Instant {
         deadline.min(time::now() + ASK_TIMEOUT + self.longest_round_trip() * ASK_ROUND_TRIPS)
     }
@@ -220,10 +240,12 @@ impl<S: StateMachine> Replica<S> {
             if left.is_zero() || time::now() >= deadline {
                 let silent = Vec::from_iter(voters.iter().copied().filter(|id| !answered.contains_key(id)));
                 return Err(ChangeError::Unsafe(format!(
-                    "{} of {} voters would be left without an answer (node {}), and nothing could be written",
+                    "{} of {} voters would be left without an answer (node {}), and nothing could be written. \
+                     Use {} if that is meant",
                     silent.len(),
                     voters.len(),
-                    numbers(silent)
+                    numbers(silent),
+                    self.program().force
                 )));
             }
             time::sleep(PAUSE);
@@ -252,50 +274,13 @@ impl<S: StateMachine> Replica<S> {
         target: Membership,
         deadline: Instant,
     ) -> Result<Option<Arc<Membership>>, ChangeError> {
-        let protocols = self.ask_protocols(&base, &target, deadline);
         let (reply, client) = oneshot::channel();
-        let request = Box::new(ChangeRequest { base, target, protocols, deadline, reply });
+        let request = Box::new(ChangeRequest { base, target, deadline, reply });
         match self.events.send_until(ReplicaEvent::ChangeMembers(request), deadline) {
             Ok(()) => {}
             Err(SendTimeoutError::Timeout(_)) => return Err(ChangeError::Busy),
             Err(SendTimeoutError::Closed(_)) => return Err(ChangeError::Stopped),
         }
         client.recv().unwrap_or(Err(ChangeError::OutcomeUnknown { reason: "the replica stopped" }))
-    }
-
-    /// Asks the members whose recorded protocol is too old for `target` which one their programs
-    /// know. A silent member must not block its own replacement. It counts as one of the previous
-    /// release, which is the oldest that may return. A silent new node is left out.
-    fn ask_protocols(&self, base: &Membership, target: &Membership, deadline: Instant) -> Vec<(NodeId, u16)> {
-        let removed = base.members().iter().filter(|member| target.get(member.id).is_none());
-        let needed = target.needed_protocol();
-        let is_asked = |member: &&Member| member.protocol < needed || base.needed_protocol() < needed;
-        let now = time::now();
-        let end = self.ask_deadline(deadline);
-        let own = self.id();
-        let ask = |member: &Member| {
-            let transport = self.transport.clone();
-            let shared = self.shared.clone();
-            let member = member.clone();
-            let assumed = base.get(member.id).map(|_| PROTOCOL);
-            // The change needs the rest of the time.
-            let end = if assumed.is_some() { now + end.saturating_duration_since(now) / 4 } else { end };
-            FiberBuilder::new().name("ask-protocol").spawn(move || {
-                let protocol = loop {
-                    if member.id == own {
-                        break PROTOCOL;
-                    }
-                    match shared.stop_on_panic("ask-protocol", || transport.protocol(own, &member, end)) {
-                        Ok(protocol) => break protocol,
-                        // The node may be about to start.
-                        Err(_) if time::now() + PAUSE < end => time::sleep(PAUSE),
-                        Err(_) => break assumed?,
-                    }
-                };
-                Some((member.id, protocol))
-            })
-        };
-        let asked: Vec<_> = target.members().iter().chain(removed).filter(is_asked).map(ask).collect();
-        asked.into_iter().filter_map(|asked| asked.join().ok().flatten()).collect()
     }
 }

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::oneshot;
 
 use crate::core::{
-    ChangeRefused, Core, EntryId, Index, Member, Membership, MembershipError, NodeId, Role, Standing, Term,
-    TransferRefused,
+    ChangeRefused, Core, EntryId, Index, Member, Membership, MembershipError, NodeId, PROTOCOL, Role,
+    Standing, Term, TransferRefused,
 };
 use crate::wal::Identity;
 
@@ -37,11 +37,9 @@ pub enum ChangeError {
     /// Nothing was changed: the change would stop or weaken the cluster. The text says why.
     #[error("{0}")]
     Unsafe(String),
-    /// Nothing was changed: a new node does not answer, or the program of a member would ignore the
-    /// change, or does not know zones or witnesses.
-    #[error(
-        "node {0} runs a release that cannot change members or record zones or witnesses, or does not answer. Start it with this release, or remove it"
-    )]
+    /// Nothing was changed: a new node does not answer, or its program would ignore a part of the
+    /// list.
+    #[error("node {0} does not answer, or its release is too old. Start it with this release")]
     Outdated(NodeId),
     /// Nothing was changed: an earlier change, or a new leader's first entry, was not committed in
     /// time.
@@ -90,8 +88,6 @@ pub(super) struct ChangeRequest {
     /// The list against which `target` was checked.
     pub(super) base: Arc<Membership>,
     pub(super) target: Membership,
-    /// The protocols that the programs of members know, see [`Member::protocol`].
-    pub(super) protocols: Vec<(NodeId, u16)>,
     pub(super) deadline: Instant,
     /// Gets `None` if another list than `base` is in effect.
     pub(super) reply: oneshot::Sender<Result<Option<Arc<Membership>>, ChangeError>>,
@@ -199,7 +195,7 @@ impl MembershipDriver {
         }
         if let Some(learner) = self.promoter.ready(core, transport, now) {
             // If the core refuses it now, the next round tries again.
-            let _ = change(core, id, &promoted(core.membership(), learner), &[]);
+            let _ = change(core, id, &promoted(core.membership(), learner));
         }
         self.preference.work(core, transport, now);
         self.publish(core, shared, transport, now);
@@ -242,12 +238,7 @@ fn promoted(members: &Membership, id: NodeId) -> Membership {
 }
 
 /// Lets the core append `target`, or the first step to it. `None` if there is nothing to change.
-fn change(
-    core: &mut Core,
-    id: NodeId,
-    target: &Membership,
-    protocols: &[(NodeId, u16)],
-) -> Result<Option<EntryId>, ChangeError> {
+fn change(core: &mut Core, id: NodeId, target: &Membership) -> Result<Option<EntryId>, ChangeError> {
     let now = core.membership();
     if core.role() != Role::Leader {
         return Err(ChangeError::Refused(ChangeRefused::NotLeader { leader: core.leader() }));
@@ -258,8 +249,10 @@ fn change(
     let stays = target.get(id).is_some_and(Member::votes);
     // A leader transfers the leadership while the membership is joint, and not after its removal.
     let mut next = if stays { now.towards(target) } else { now.enter(target, true) }?;
-    for (id, protocol) in protocols {
-        next.set_protocol(*id, *protocol);
+    // The oldest release that may be a member knows this protocol, so no member is asked, and a
+    // dead one blocks nothing.
+    for member in now.members() {
+        next.set_protocol(member.id, PROTOCOL);
     }
     let needed = next.needed_protocol();
     if let Some(outdated) = next.members().iter().find(|member| member.protocol < needed) {
@@ -283,7 +276,7 @@ fn begin_change(
     if *core.membership() != *request.base {
         return Some(Ok(None));
     }
-    match change(core, id, &request.target, &request.protocols) {
+    match change(core, id, &request.target) {
         Ok(Some(entry)) => {
             *appended = Some(entry);
             None

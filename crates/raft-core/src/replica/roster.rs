@@ -304,9 +304,10 @@ impl Roster {
 
     /// As [`Roster::note`], and says so if the node is no member or has not asked the others yet.
     pub(super) fn situation(&self) -> Option<String> {
+        let is_outside = self.state.lock(|state| state.situation.is_outside);
         Some(self.note()).filter(|note| !note.is_empty()).or_else(|| match self.log.get() {
             None => Some("this node has no data, and asks the other nodes".to_owned()),
-            Some(log) => log.shared.members().get(self.id).is_none().then(|| {
+            Some(log) => (is_outside || log.shared.members().get(self.id).is_none()).then(|| {
                 format!("this node is no member. To add it, use {} at the leader", self.conf().program.add)
             }),
         })

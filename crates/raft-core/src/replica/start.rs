@@ -34,7 +34,8 @@ impl<S: StateMachine> Replica<S> {
     ///
     /// # Errors
     /// If the settings are invalid, the directory is in use or refused, or it is damaged and no
-    /// other node is known. [`Replica::wait_fatal`] reports a refusal that needs the others.
+    /// other node is known. If it is empty, and there is no [`Transport::inquirer`] to ask the
+    /// others. [`Replica::wait_fatal`] reports a refusal that needs the others.
     ///
     /// [`ReplicaStatus::situation`]: super::ReplicaStatus::situation
     pub fn start<D: Disk>(
@@ -43,8 +44,7 @@ impl<S: StateMachine> Replica<S> {
         disk: Arc<D>,
         transport: Arc<dyn Transport>,
     ) -> Result<Replica<S>, ReplicaError> {
-        let origin = Origin::new(Membership::of_voters(&config.core.voters));
-        Replica::start_from(origin, config, machine, disk, transport)
+        Replica::start_among(Membership::of_voters(&config.core.voters), config, machine, disk, transport)
     }
 
     /// As [`Replica::start`], for a node that is to become a member of an existing cluster. It
@@ -59,11 +59,31 @@ impl<S: StateMachine> Replica<S> {
         disk: Arc<D>,
         transport: Arc<dyn Transport>,
     ) -> Result<Replica<S>, ReplicaError> {
-        Replica::start_from(Origin::new(Membership::default()), config, machine, disk, transport)
+        Replica::start_among(Membership::default(), config, machine, disk, transport)
+    }
+
+    /// Refuses an empty directory if the others cannot be asked whether it replaces a lost one.
+    fn start_among<D: Disk>(
+        founders: Membership,
+        config: ReplicaConfig,
+        machine: S,
+        disk: Arc<D>,
+        transport: Arc<dyn Transport>,
+    ) -> Result<Replica<S>, ReplicaError> {
+        let is_alone = facts::ids(&founders) == [config.core.id];
+        let prepared = Replica::prepare(Origin::new(founders), config, machine, disk)?;
+        let is_empty = prepared.storage.is_none() && prepared.damage.is_none();
+        if is_empty && !is_alone && transport.clone().inquirer().is_none() {
+            let reason = "the directory is empty, and the transport cannot ask whether this node had data. \
+                          Implement `Transport::inquirer`, or use `Replica::start_from` for the first start";
+            return Err(ReplicaError::Config(reason.to_owned()));
+        }
+        prepared.start(transport)
     }
 
     /// As [`Replica::start`]. A new directory begins with `origin`; an existing one must not
-    /// contradict it.
+    /// contradict it. Without a [`Transport::inquirer`], the caller vouches for `origin`: after the
+    /// loss of a directory, it must have the [`Origin::forgotten_term`].
     ///
     /// # Errors
     /// As [`Replica::start`], and if the directory belongs to a cluster with another name.

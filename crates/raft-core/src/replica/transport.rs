@@ -99,9 +99,8 @@ pub trait Transport: Send + Sync + 'static {
         Err(ForwardError::Unsupported)
     }
 
-    /// The way to ask the other nodes about their directories. By default `None`: a replica then
-    /// takes an empty directory for a first start, so its program must never start it with one
-    /// after a loss, unless with an [`Origin::forgotten_term`](super::Origin::forgotten_term).
+    /// The way to ask the other nodes about their directories. By default `None`: a node with peers
+    /// then begins a directory only with [`Replica::start_from`](super::Replica::start_from).
     fn inquirer(self: Arc<Self>) -> Option<Arc<dyn Inquirer>> {
         None
     }
@@ -137,10 +136,9 @@ pub trait Transport: Send + Sync + 'static {
         let _ = members;
     }
 
-    /// Asks the program of a node, which need not be a member yet, for the newest protocol that it
-    /// knows ([`Member::protocol`]). Returns 0 if the program does not know this question, or if
-    /// the transport cannot ask. Then the members can change only if the list has the protocol of
-    /// each of them. Blocks the calling fiber only.
+    /// Asks the program of a node that is to be added for the newest protocol that it knows
+    /// ([`Member::protocol`]). Returns 0 if the transport cannot ask. Then a node is added only by
+    /// force, or with a protocol that the edit has set. Blocks the calling fiber only.
     ///
     /// # Errors
     /// If there is no answer until `deadline`.

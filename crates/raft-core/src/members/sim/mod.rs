@@ -19,7 +19,6 @@
 //! | [`recovery`] | recovers a node, and undoes that |
 //! | [`advice`] | does what the messages say |
 //! | [`oracle`] | the checks |
-//! | [`regressions`] | seeds that have found a fault |
 //!
 //! `MOON_SEED=n` runs one seed again, and `MOON_SEEDS=n` runs more.
 
@@ -28,7 +27,6 @@ mod machine;
 mod operator;
 mod oracle;
 mod recovery;
-mod regressions;
 mod world;
 
 use std::collections::BTreeSet;

@@ -51,13 +51,30 @@ fn a_founder_that_died_before_the_upgrade_from_0_6_is_replaced() {
 }
 
 #[test]
+fn a_node_that_was_removed_while_it_was_down_says_so() {
+    in_world(|mut world| {
+        world.crash(2);
+        world.change(|members| members.remove(NodeId(2)));
+        // The leader has given up on sending it the log.
+        time::sleep(Duration::from_secs(20));
+        world.start(2);
+        time::sleep(SETTLING);
+        assert!(world.running[&2].replica.members().get(NodeId(2)).is_some());
+        assert!(world.situation(2).contains("is no member"), "{}", world.situation(2));
+    });
+}
+
+#[test]
 fn a_change_that_needs_a_dead_voter_is_made_only_by_force() {
     in_world(|mut world| {
         world.elect(0);
         world.crash(2);
         let remove = |members: &mut Membership| members.remove(NodeId(1));
         let refusal = world.leader().change_members(remove, soon()).unwrap_err().to_string();
-        assert!(refusal.contains("without an answer (node 2)"), "{refusal}");
+        assert!(
+            refusal.contains("without an answer (node 2)") && refusal.contains("force_members"),
+            "{refusal}"
+        );
         let forced = world.leader().force_members(remove, soon());
         assert!(matches!(forced, Err(ChangeError::OutcomeUnknown { .. })), "{forced:?}");
     });
@@ -112,5 +129,21 @@ fn after_a_lost_majority_the_survivor_is_recovered_and_the_others_are_added_agai
         (1..=2).for_each(|id| world.record(id, true));
         world.assert_all_serve();
         assert!(world.replicas().all(|replica| replica.applied_index() > acknowledged));
+    });
+}
+
+#[test]
+fn a_transport_that_cannot_ask_begins_a_directory_only_from_an_origin() {
+    Sim::new(1).run(|| {
+        let config = || ReplicaConfig::new(NodeId(0), vec![NodeId(0), NodeId(1)], "/data");
+        let (disk, end) = (Arc::new(SimDisk::new(1)), Arc::new(End(Arc::default())));
+        for start in [Replica::start, Replica::join] {
+            let refusal =
+                start(config(), Ledger::default(), disk.clone(), end.clone()).map(drop).unwrap_err();
+            assert!(refusal.to_string().contains("`Transport::inquirer`"), "{refusal}");
+        }
+        let origin = Origin::new(Membership::of_voters(&config().core.voters));
+        Replica::start_from(origin, config(), Ledger::default(), disk.clone(), end.clone()).unwrap().stop();
+        Replica::start(config(), Ledger::default(), disk, end).unwrap().stop();
     });
 }

@@ -206,18 +206,14 @@ fn members_outlive_snapshots_and_restarts() {
 }
 
 #[test]
-fn a_change_is_refused_while_a_member_runs_an_earlier_release() {
+fn a_node_that_does_not_answer_is_added_only_by_force() {
     simulate_with(6, 3, 4, |cluster| {
-        let leader = cluster.leader();
-        let old = (leader as u64 + 1) % 3;
-        cluster.net.old_programs.lock(|nodes| nodes.push(NodeId(old)));
+        let leader = cluster.replica(cluster.leader()).clone();
+        cluster.net.cut.lock(|cut| cut.push(NodeId(3)));
         let add = |members: &mut Membership| members.set(Member::new(NodeId(3)));
-        let refused = cluster.replica(leader).change_members(add, soon());
-        assert_eq!(refused, Err(ChangeError::Outdated(NodeId(old))));
-        // Its removal is always allowed.
-        change(&cluster, move |members| members.remove(NodeId(old)));
-        change(&cluster, add);
-        assert_eq!(voters(&cluster).len(), 2);
+        assert_eq!(leader.change_members(add, soon()), Err(ChangeError::Outdated(NodeId(3))));
+        assert_eq!(leader.force_members(add, soon()).unwrap().members().len(), 4);
+        cluster.net.cut.lock(Vec::clear);
         cluster.end();
     });
 }

@@ -144,7 +144,7 @@ struct Net {
     chunks_panic: Spin<bool>,
     /// A node that never receives the request to take over.
     deaf: Spin<Option<NodeId>>,
-    /// Nodes that know no changes of the members, no forwarded requests and no read points.
+    /// Nodes that know no forwarded requests and no read points.
     old_programs: Spin<Vec<NodeId>>,
     /// How long the answer to a forwarded request takes.
     answer_time: Spin<Duration>,
@@ -272,8 +272,7 @@ impl Transport for End {
         if self.0.reach(from, to.id).is_none() {
             return Err(TransportError { to: to.id, reason: "unreachable".to_owned() });
         }
-        let is_old = self.0.old_programs.lock(|old| old.contains(&to.id));
-        Ok(if is_old { 0 } else { PROTOCOL })
+        Ok(PROTOCOL)
     }
 }
 
@@ -338,21 +337,11 @@ impl Cluster {
         let log_memory = self.net.log_memory.lock(|bytes| *bytes);
         let has_lease = self.net.has_leases.lock(|has| *has);
         let started = group
-            .spawn(move || match joins {
-                _ if log_memory.is_some() || has_lease => {
-                    let origin = Origin::new(crate::core::Membership::of_voters(&config.core.voters));
-                    let prepared = crate::replica::Prepared::new(
-                        origin,
-                        config,
-                        ledger,
-                        disk,
-                        Default::default(),
-                        log_memory,
-                    )?;
-                    if has_lease { prepared.with_lease() } else { prepared }.start(transport)
-                }
-                true => Replica::join(config, ledger, disk, transport),
-                false => Replica::start(config, ledger, disk, transport),
+            .spawn(move || {
+                let founders = if joins { &[][..] } else { &config.core.voters };
+                let origin = Origin::new(crate::core::Membership::of_voters(founders));
+                let prepared = Prepared::new(origin, config, ledger, disk, Default::default(), log_memory)?;
+                if has_lease { prepared.with_lease() } else { prepared }.start(transport)
             })
             .join();
         let replica = started.expect("starting does not panic").map_err(Arc::new)?;

@@ -169,25 +169,6 @@ fn a_local_read_waits_for_the_write_of_its_client_and_fails_beyond_its_bound() {
     });
 }
 
-#[test]
-fn zones_are_recorded_only_when_all_members_know_them() {
-    far(10, 3, 3, |cluster, leader, follower| {
-        let old = NodeId(follower as u64);
-        let set_zone = move |members: &mut Membership| {
-            let mut member = members.get(old).unwrap().clone();
-            member.zone = "west".to_owned();
-            members.set(member);
-        };
-        cluster.net.old_programs.lock(|programs| programs.push(old));
-        assert_eq!(cluster.replica(leader).change_members(set_zone, soon()), Err(ChangeError::Outdated(old)));
-        cluster.net.old_programs.lock(Vec::clear);
-        cluster.replica(leader).change_members(set_zone, soon()).unwrap();
-        cluster.wait("the zone", |cluster| {
-            (cluster.replica(follower).members().zones() == ["west"]).then_some(())
-        });
-    });
-}
-
 /// Runs `body` on five near nodes, and passes the leader, which has a lease, and a follower.
 fn leased(seed: u64, body: impl FnOnce(&Cluster, usize, usize) + Send + 'static) {
     Sim::new(seed).run(move || {
