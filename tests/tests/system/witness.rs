@@ -138,9 +138,13 @@ fn with_the_largest_values_a_witness_follows_starts_and_leads_within_its_memory(
     await_voters(&mut cluster);
     let leader = cluster.wait_for_leader();
     cluster.kill(1 - leader);
-    let value = "v".repeat(8 << 20);
-    for key in 0..14 {
-        cluster.client(leader).call(&["SET", &key.to_string(), &value]).unwrap();
+    // Two of them make the longest command.
+    let value = "v".repeat((8 << 20) - 8192);
+    for key in 0..7 {
+        cluster
+            .client(leader)
+            .call(&["MSET", &format!("a{key}"), &value, &format!("b{key}"), &value])
+            .unwrap();
     }
     let following = peak_mib(&cluster);
     cluster.kill(WITNESS);

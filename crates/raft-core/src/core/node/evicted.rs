@@ -39,8 +39,12 @@ impl Core {
             _ => &[],
         };
         let evicted = self.log.base().index + 1..=self.log.edge();
+        // The next entry is not read until one that is much larger than the window has arrived.
+        // Each takes twice its size of memory, and a witness has room for only one.
+        let most_bytes = (self.config.max_inflight_bytes as u64).saturating_mul(2);
         let waits = move |progress: &Progress| {
-            let is_streaming = progress.state == ReplicationState::Replicate;
+            let is_streaming =
+                progress.state == ReplicationState::Replicate && progress.inflight_bytes() < most_bytes;
             is_streaming && evicted.contains(&progress.next_index) && progress.loaded.is_empty()
         };
         peers
