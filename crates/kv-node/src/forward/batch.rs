@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_rpc::{CallError, Caller, Code};
@@ -75,14 +76,15 @@ pub trait Routed: Operation {
         batch
     }
 
-    /// Has another node execute the first operations of a batch. [`forward`] describes the number
-    /// that is returned with the answers.
+    /// Has another node execute the first operations of a batch. [`forward`] describes `give_up`,
+    /// and the number that is returned with the answers.
     fn send<C: Caller + Clone>(
         caller: &C,
         batch: &[Self],
         options: Options,
         budget: &Arc<Budget>,
         origin: Origin,
+        give_up: Instant,
         writing: Option<&Writing<'_>>,
     ) -> Result<(Vec<Answer<Self>>, u64), RunError>;
 }
@@ -127,6 +129,7 @@ impl Routed for Request {
         options: Options,
         _: &Arc<Budget>,
         origin: Origin,
+        _: Instant,
         _: Option<&Writing<'_>>,
     ) -> Result<(Vec<Answer<Request>>, u64), RunError> {
         match requests::execute(&Tagged::on(caller.clone(), ORIGIN, Some(origin)), batch, options) {
@@ -189,9 +192,10 @@ impl Routed for Program {
         options: Options,
         budget: &Arc<Budget>,
         origin: Origin,
+        give_up: Instant,
         writing: Option<&Writing<'_>>,
     ) -> Result<(Vec<Answer<Program>>, u64), RunError> {
-        forward(caller, batch, options, budget, origin, writing)
+        forward(caller, batch, options, budget, origin, give_up, writing)
     }
 }
 
@@ -319,8 +323,8 @@ impl<T: Routed> LeaderRequest for ForwardedBatch<'_, T> {
         let caller = self.peers.commands_over(call.channel.clone());
         let unreachable = call.refusal(Refusal::LeaderUnreachable);
         call.count_batch();
-        match (T::send(&caller, batch, options, &self.group.store.budget, origin, writing.as_ref()), call.to)
-        {
+        let budget = &self.group.store.budget;
+        match (T::send(&caller, batch, options, budget, origin, call.give_up(), writing.as_ref()), call.to) {
             (Ok((answers, index)), _) => {
                 call.note_shown(index);
                 if needs.lua {

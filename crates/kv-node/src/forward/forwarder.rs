@@ -42,7 +42,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// counts from the end of that attempt.
 const LONG_ATTEMPT: Duration = Duration::from_millis(100);
 
-/// How long after its deadline the answer to a write may begin.
+/// How long after its deadline the answer to a forwarded request may begin.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 
 /// A request that a leader executes. An error other than [`Error::OutcomeUnknown`] promises that
@@ -428,11 +428,12 @@ impl LeaderCall<'_> {
             .remote
             .as_ref()
             .map_or(&self.forwarder.forwarded.leader_clock, |remote| &remote.leader_clock);
-        Writing {
-            clock,
-            give_up: self.options.deadline + ANSWER_TIME + self.forwarder.group.round_trip() * 2,
-            logged,
-        }
+        Writing { clock, logged }
+    }
+
+    /// Returns the time by which the answer must have begun.
+    pub(super) fn give_up(&self) -> Instant {
+        self.options.deadline + ANSWER_TIME + self.forwarder.group.round_trip() * 2
     }
 
     pub(super) fn scripts(&self) -> &ScriptRecords {

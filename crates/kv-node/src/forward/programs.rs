@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use fiber_rpc::intercept::{ClientInterceptor, Intercepted};
 use fiber_rpc::{CallError, Caller, ClientStream, Request};
 use fiber_runtime::sync::Spin;
-use fiber_runtime::time;
+use fiber_runtime::{time, with_deadline};
 use kv_protocol::command::stop::OVER_BUDGET;
 use kv_protocol::command::{Error, Origin, Program, Refusal};
 use kv_protocol::turn;
@@ -27,8 +27,6 @@ const MAX_SENDS: usize = 3;
 pub struct Writing<'a> {
     /// The newest reading of the receiver's clock.
     pub(crate) clock: &'a Spin<Option<Reading>>,
-    /// If no answer has begun by this time, the outcome is unknown.
-    pub(crate) give_up: Instant,
     /// Returns the answers if a log has them. An empty list means that nothing was executed.
     pub(crate) logged: &'a dyn Fn() -> Option<Vec<ProgramAnswer>>,
 }
@@ -59,18 +57,19 @@ impl ClientInterceptor for AsNode {
 }
 
 /// Does what [`programs::run`] does, but asks for the types of RESP3. Also returns the highest log
-/// index that the answers may reflect.
+/// index that the answers may reflect. If no answer has begun by `give_up`, the outcome is unknown.
 pub(crate) fn forward<C: Caller + Clone>(
     caller: &C,
     programs: &[Program],
     options: Options,
     budget: &Arc<Budget>,
     origin: Origin,
+    give_up: Instant,
     writing: Option<&Writing<'_>>,
 ) -> Result<(Vec<ProgramAnswer>, u64), RunError> {
     let send = |start_by| {
         let caller = Intercepted::new(caller.clone(), AsNode { origin, start_by });
-        call(&caller, programs, options, budget, writing)
+        call(&caller, programs, options, budget, give_up, writing)
     };
     let Some(Writing { clock, .. }) = writing else { return send(None).map(|it| (it.answers, it.index)) };
     let start_by = origin.start_by(options.deadline);
@@ -104,9 +103,16 @@ fn call<C: Caller + Clone>(
     programs: &[Program],
     options: Options,
     budget: &Arc<Budget>,
+    give_up: Instant,
     writing: Option<&Writing<'_>>,
 ) -> Result<Answered, RunError> {
-    let mut parts = programs::send(caller, programs, options)?;
+    let late = || RunError::Unknown("the deadline passed".to_owned());
+    // The deadline of the call is later, so that long answers can arrive.
+    let mut parts =
+        with_deadline(give_up, || programs::send(caller, programs, options)).map_err(|_| late())??;
+    if writing.is_none() && !parts.wait_until(give_up) {
+        return Err(late());
+    }
     let mut answers = Vec::new();
     let mut scratch = Scratch::default();
     let mut executed = None;
@@ -124,8 +130,8 @@ fn call<C: Caller + Clone>(
                 );
                 return Ok(Answered { answers, ..Answered::default() });
             }
-            if answers.is_empty() && time::now() >= writing.give_up {
-                return Err(RunError::Unknown("the deadline passed".to_owned()));
+            if answers.is_empty() && time::now() >= give_up {
+                return Err(late());
             }
         }
         let Some(part) = parts.recv()? else { break };
@@ -144,7 +150,7 @@ fn call<C: Caller + Clone>(
             drop((parts, answers, scratch));
             if programs.len() > 1 {
                 // The large reply may be that of a later program.
-                return call(caller, &programs[..1], options, budget, None);
+                return call(caller, &programs[..1], options, budget, give_up, None);
             }
             let refusal = Error::Rejected { message: format!("the command {OVER_BUDGET}") };
             return Ok(Answered { answers: vec![Err(refusal)], ..Answered::default() });

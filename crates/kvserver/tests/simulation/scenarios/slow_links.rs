@@ -7,7 +7,7 @@ use fiber_runtime::time;
 
 use super::scenario;
 use crate::cluster::Layout;
-use crate::simulate::within;
+use crate::simulate::{concurrently, within};
 
 #[test]
 fn a_follower_catches_up_through_a_slow_link_from_the_log_and_from_a_snapshot() {
@@ -36,4 +36,23 @@ fn a_follower_catches_up_through_a_slow_link_from_the_log_and_from_a_snapshot() 
             assert!(time::now() - began > Duration::from_secs(25), "the link is not slow");
         });
     }
+}
+
+#[test]
+fn a_follower_behind_a_narrow_link_answers_by_the_deadline() {
+    scenario(Layout { settings: "request_timeout_ms=1500".to_owned(), ..Layout::default() }, |cluster| {
+        let (leader, follower) = (cluster.leader(0), cluster.followers(0).remove(0));
+        let value = String::from_iter((0..40_000).map(|_| format!("{:016x}", fiber_runtime::random())));
+        let write = format!("SET long {value}");
+        network::limit_rate(&leader.host, &follower.host, 50_000);
+        network::limit_rate(&follower.host, &leader.host, 50_000);
+        assert_eq!(leader.connect().call(&write).text(), "OK");
+        // The writes are more than the connection to the leader takes at once.
+        concurrently(12, |client| {
+            let began = time::now();
+            let reply = follower.connect().call(if client == 0 { "GET long" } else { &write });
+            assert!(reply.error_code().is_some(), "the link is not narrow");
+            assert!(time::now() - began < Duration::from_secs(3), "{reply:?} comes late to client {client}");
+        });
+    });
 }
