@@ -35,7 +35,7 @@
 //! has little to do, and not at all while no fiber runs.
 //!
 //! # Waits that block the worker
-//! The hooks cannot park the fiber in some waits: for futex words that other processes share, and
+//! The hooks cannot park the fiber in some waits: for wakes of a futex that name certain bits, and
 //! for words in thread-locals, which `rayon` uses. In a program without symbols, this also concerns
 //! `parking_lot` and `std::thread::park`, and all that waits by it (`std::sync::mpsc`,
 //! `std::thread::scope`, crossbeam-channel). The first wait of each kind is reported with the name

@@ -188,7 +188,7 @@ pub use self_test::{HookError, self_test};
 pub(crate) use self_test::{check_at_start, sees_closes};
 
 /// Whether blocking libc calls of the caller park its fiber: it is in one, hooks are compiled in,
-/// and it is not inside [`disabled`].
+/// and it is neither inside [`disabled`] nor in code that the dynamic loader runs.
 pub fn enabled() -> bool {
     cfg!(feature = "hook") && is_cooperative()
 }
@@ -203,8 +203,10 @@ pub fn symbols() -> impl Iterator<Item = &'static str> {
 }
 
 /// Makes the linker take the symbols into every program that makes a runtime: an object file of an
-/// archive is taken only if something refers to it.
+/// archive is taken only if something refers to it. Also finds the locks of the dynamic loader.
 pub(crate) fn link() {
+    #[cfg(feature = "hook")]
+    crate::sys::loader::find_loader_locks();
     #[cfg(feature = "hook")]
     for symbol in symbols::TABLE.iter().copied().flatten() {
         std::hint::black_box(symbol.address);

@@ -9,6 +9,7 @@
 //! - [`signals`] sends signals, and [`page`] has the size of a page.
 //! - [`thread_blocks`](mod@thread_blocks) knows where the thread-locals of a thread are;
 //!   [`thread_end`] has functions called at its end.
+//! - [`loader`] knows whether a thread is inside the dynamic loader.
 //! - [`memory_owner`] distinguishes a child of `vfork` from its parent.
 //! - [`errno`] reads and writes the calling thread's `errno`, for hooks that must keep it exact.
 
@@ -16,6 +17,8 @@ pub(crate) mod calls;
 pub(crate) mod errno;
 #[cfg(feature = "sim-std")]
 pub(crate) mod hash_keys;
+#[cfg(feature = "hook")]
+pub(crate) mod loader;
 #[cfg(feature = "hook")]
 mod memory_owner;
 mod page;

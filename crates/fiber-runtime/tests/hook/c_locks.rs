@@ -357,6 +357,32 @@ fn the_owner_of_a_stream_keeps_its_worker() {
 }
 
 #[test]
+fn a_loop_of_tries_lets_the_holder_of_a_mutex_go_on() {
+    let mutex = mutex(PTHREAD_MUTEX_NORMAL);
+    on_fibers(1, move || {
+        mutex.lock();
+        let taker = spawn(move || (0..100_000).any(|_| mutex.call(libc::pthread_mutex_trylock) == 0));
+        yield_now();
+        mutex.unlock();
+        assert!(taker.join().unwrap());
+    });
+}
+
+#[test]
+fn a_callback_of_the_dynamic_loader_keeps_its_worker() {
+    extern "C" fn sleep(_: *mut libc::dl_phdr_info, _: usize, _: *mut libc::c_void) -> c_int {
+        thread::sleep(2 * MILLI);
+        1
+    }
+    on_fibers(1, || {
+        let neighbour = spawn(|| ());
+        // SAFETY: the callback uses none of its arguments.
+        unsafe { libc::dl_iterate_phdr(Some(sleep), std::ptr::null_mut()) };
+        assert!(!neighbour.is_finished() && fiber_runtime::hook::enabled());
+    });
+}
+
+#[test]
 fn a_simulation_hands_a_mutex_on_by_its_seed() {
     let order = |seed, kind| {
         let (mutex, total) = (mutex(kind), leak(AtomicU32::new(0)));

@@ -205,3 +205,29 @@ fn a_fiber_that_waits_for_a_lock_in_a_thread_local_blocks_its_thread() {
         neighbour.join().unwrap();
     });
 }
+
+/// libstdc++ makes these calls for the initialiser of a `static` and for a `std::future`.
+#[test]
+fn a_fiber_that_waits_for_a_shared_word_lets_its_neighbour_change_it() {
+    fn wait_shared(word: &AtomicU32, op: i32, limit: Option<libc::timespec>) -> Option<i32> {
+        let limit = limit.as_ref().map_or(std::ptr::null(), std::ptr::from_ref);
+        // SAFETY: the word and the limit live through the call.
+        let result = unsafe { libc::syscall(libc::SYS_futex, word, op, 0, limit, 0_usize, !0_u32) };
+        (result < 0).then(|| std::io::Error::last_os_error().raw_os_error().unwrap())
+    }
+    const UNTIL: i32 = libc::FUTEX_WAIT_BITSET;
+
+    for op in [libc::FUTEX_WAIT, UNTIL, UNTIL | libc::FUTEX_CLOCK_REALTIME] {
+        on_fibers(1, move || {
+            let word = Rc::new(AtomicU32::new(0));
+            let nanos = |tv_nsec| Some(libc::timespec { tv_sec: 0, tv_nsec });
+            assert_eq!(wait_shared(&word, op, nanos(1_000_000)), Some(libc::ETIMEDOUT));
+            assert_eq!(wait_shared(&word, op, nanos(-1)), Some(libc::EINVAL));
+            let shared = Rc::clone(&word);
+            let neighbour = spawn_local(move || shared.store(1, Ordering::SeqCst));
+            assert_eq!(wait_shared(&word, op, None), None);
+            assert!(neighbour.is_finished());
+            assert_eq!(wait_shared(&word, op, None), Some(libc::EAGAIN));
+        });
+    }
+}

@@ -120,6 +120,23 @@ fn a_c_library_opened_at_run_time_parks_the_fibers_that_call_it() {
 }
 
 #[test]
+fn no_fiber_gets_a_library_whose_constructor_still_waits() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cc = Command::new("cc");
+    cc.args(["-shared", "-fPIC"]).arg(source("slow_constructor.c"));
+    let path = compile(&mut cc, &directory.path().join("slow.so"));
+    let name = CString::new(path.as_os_str().as_bytes()).unwrap();
+    // SAFETY: the names are C strings, and the library defines an `int` of this name.
+    let is_ready = move || unsafe {
+        let library = libc::dlopen(name.as_ptr(), libc::RTLD_NOW);
+        assert!(!library.is_null());
+        libc::dlsym(library, c"is_ready".as_ptr()).cast::<i32>().read()
+    };
+    let found = on_fibers(1, move || [is_ready.clone(), is_ready].map(spawn).map(|it| it.join().unwrap()));
+    assert_eq!(found, [1, 1]);
+}
+
+#[test]
 fn a_rust_library_with_its_own_std_parks_the_fibers_that_call_it() {
     let directory = tempfile::tempdir().unwrap();
     let library = open(&rust_library(directory.path()));

@@ -177,11 +177,6 @@ fn a_lock_of_parking_lot_is_reported_and_works() {
 
 #[test]
 fn another_futex_is_reported_as_such() {
-    fn wait_by_number(word: &AtomicU32) {
-        let no_limit = std::ptr::null::<libc::timespec>();
-        // SAFETY: the word lives through the call.
-        unsafe { libc::syscall(libc::SYS_futex, word, libc::FUTEX_WAIT, 0, no_limit) };
-    }
     let wait = report_beside_a_neighbour(BlockingKind::Futex, "futex", || {
         let word = Arc::new(AtomicU32::new(0));
         let thread = {
@@ -189,11 +184,13 @@ fn another_futex_is_reported_as_such() {
             soon(move || {
                 word.store(1, Ordering::SeqCst);
                 // SAFETY: a wake touches no memory.
-                unsafe { libc::syscall(libc::SYS_futex, &*word, libc::FUTEX_WAKE, 1) };
+                unsafe {
+                    libc::syscall(libc::SYS_futex, &*word, libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG, 1)
+                };
             })
         };
         while word.load(Ordering::SeqCst) == 0 {
-            wait_by_number(&word);
+            wait_for_one_bit(&word, None);
         }
         thread.join().unwrap();
     });
@@ -261,11 +258,17 @@ fn a_read_write_lock_whose_word_is_that_of_a_parked_thread_parks_the_fiber() {
     });
 }
 
-/// Waits for a millisecond for a word that another process might change.
-fn wait_for_a_shared_word() {
-    let (word, limit) = (AtomicU32::new(0), libc::timespec { tv_sec: 0, tv_nsec: 1_000_000 });
-    // SAFETY: both live through the call.
-    unsafe { libc::syscall(libc::SYS_futex, &word, libc::FUTEX_WAIT, 0, &limit) };
+/// Waits only for wakes that name a certain bit, which the hooks leave to the kernel.
+fn wait_for_one_bit(word: &AtomicU32, deadline: Option<&libc::timespec>) {
+    let op = libc::FUTEX_WAIT_BITSET | libc::FUTEX_PRIVATE_FLAG;
+    let deadline = deadline.map_or(std::ptr::null(), std::ptr::from_ref);
+    // SAFETY: the word and the deadline live through the call.
+    unsafe { libc::syscall(libc::SYS_futex, word, op, 0, deadline, 0_usize, 1) };
+}
+
+/// Makes a wait in the kernel whose deadline has passed.
+fn wait_in_the_kernel() {
+    wait_for_one_bit(&AtomicU32::new(0), Some(&libc::timespec { tv_sec: 0, tv_nsec: 0 }));
 }
 
 /// Runs the calling test in a process of its own, which waits to be killed, and returns the first
@@ -284,7 +287,7 @@ fn a_program_without_a_subscriber_is_warned_once_on_standard_error() {
     if is_child() {
         let runtime = runtime(1);
         for _ in 0..3 {
-            runtime.spawn(wait_for_a_shared_word).join().unwrap();
+            runtime.spawn(wait_in_the_kernel).join().unwrap();
         }
         wait_for("the report", || !blocking_waits().is_empty());
         return;

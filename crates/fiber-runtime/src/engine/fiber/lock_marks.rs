@@ -104,11 +104,15 @@ pub(crate) fn remove(lock: usize, mark: Mark) {
     });
 }
 
-/// Whether `lock` has `mark`.
+/// Returns false if `lock` has no mark at all. It takes no lock.
 #[inline]
+pub(crate) fn may_have(lock: usize) -> bool {
+    part_of(lock).length.load(Ordering::Relaxed) != 0
+}
+
+/// Whether `lock` has `mark`.
 pub(crate) fn has(lock: usize, mark: Mark) -> bool {
-    let part = part_of(lock);
-    part.length.load(Ordering::Relaxed) != 0 && part.counts.lock(|counts| counts.contains_key(&(lock, mark)))
+    may_have(lock) && part_of(lock).counts.lock(|counts| counts.contains_key(&(lock, mark)))
 }
 
 /// Drops all marks in a forked child, which has no suspended fibers.

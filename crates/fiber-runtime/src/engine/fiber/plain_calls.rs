@@ -40,10 +40,14 @@ thread_local! {
     static THREAD_OFF: Cell<u32> = const { Cell::new(0) };
 }
 
-/// Whether the caller is in a fiber that has not switched its hooks off.
+/// Whether the caller is in a fiber that has not switched its hooks off. They are also off inside
+/// the dynamic loader, whose locks know only threads.
 #[inline]
 pub(crate) fn is_cooperative() -> bool {
-    Worker::with_current_fiber(|_, fiber| fiber.hooks_off.get() == 0) == Some(true)
+    let is_on = Worker::with_current_fiber(|_, fiber| fiber.hooks_off.get() == 0) == Some(true);
+    #[cfg(feature = "hook")]
+    let is_on = is_on && !crate::sys::loader::is_inside_loader();
+    is_on
 }
 
 /// Whether a plain thread called [`disabled`].

@@ -4,13 +4,13 @@
 //! They wait by `FUTEX_WAIT_BITSET` or `FUTEX_WAIT` and wake by `FUTEX_WAKE`, for a word of this
 //! process. A fiber that waits so parks in a queue of this module ([`bucket`]). A wake, by a fiber
 //! or a thread, looks there and in the kernel, where threads wait. So fibers and threads may share
-//! a lock, and a fiber may hold one while it waits for something else.
+//! a lock, and a fiber may hold one while it waits for something else. A fiber polls a word
+//! that other processes may share: see [`shared`].
 //!
 //! # Fibers that must not park
 //! - `std::thread::park` waits for a word of its thread. So each fiber that calls it gets its own
 //!   handle of the thread: see [`thread_locals`]. If that is not possible, the wait blocks the
 //!   thread: see [`parker`].
-//! - A word that other processes may share: only the kernel knows when they wake it.
 //! - A word in a thread-local of the calling thread. A library that waits for one assumes that the
 //!   thread does nothing else meanwhile: see [`rayon`].
 //! - The lock of one of `parking_lot`'s queues, which it also takes while it makes a thread-local.
@@ -29,6 +29,7 @@ mod bucket;
 mod leaked;
 mod parker;
 pub(super) mod rayon;
+mod shared;
 mod simulated;
 mod slices;
 pub(super) mod symbols;
@@ -96,6 +97,8 @@ pub(crate) unsafe fn call(word: usize, op: usize, value: usize, d: usize, e: usi
     const WAIT_REALTIME: c_int = WAIT | libc::FUTEX_CLOCK_REALTIME;
     const WAIT_FOR: c_int = libc::FUTEX_WAIT | libc::FUTEX_PRIVATE_FLAG;
     const WAIT_SHARED: c_int = libc::FUTEX_WAIT;
+    const WAIT_SHARED_UNTIL: c_int = libc::FUTEX_WAIT_BITSET;
+    const WAIT_SHARED_REALTIME: c_int = WAIT_SHARED_UNTIL | libc::FUTEX_CLOCK_REALTIME;
     const WAKE: c_int = libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG;
     const ANY: u32 = libc::FUTEX_BITSET_MATCH_ANY as u32;
 
@@ -130,6 +133,18 @@ pub(crate) unsafe fn call(word: usize, op: usize, value: usize, d: usize, e: usi
             // SAFETY: the caller meets this function's conditions, and the deadline lives through
             // the call.
             unsafe { if waits_for_a_queue() { plain(futex.wait_in_slices()) } else { wait(futex) } }
+        }
+        WAIT_SHARED | WAIT_SHARED_UNTIL | WAIT_SHARED_REALTIME
+            if (op == WAIT_SHARED || f as u32 == ANY) && shared::may_poll(word) =>
+        {
+            let clock = if op == WAIT_SHARED_REALTIME { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
+            // SAFETY: the caller meets this function's conditions.
+            let limit = unsafe { (d as *const timespec).as_ref() };
+            let end = limit.map(|limit| if op == WAIT_SHARED { end_of(limit, clock) } else { *limit });
+            let deadline = end.as_ref().map_or(std::ptr::null(), std::ptr::from_ref);
+            // SAFETY: the caller meets this function's conditions, and the deadline lives through
+            // the call.
+            unsafe { shared::wait(&Futex { word, op, expected: value as u32, clock, deadline }) }
         }
         WAIT_FOR | WAIT_SHARED | WAIT | WAIT_REALTIME => {
             report::note(By::Futex);

@@ -7,9 +7,9 @@ use std::io::Write;
 
 use libc::{c_int, c_long};
 
-use super::kinds::{MUTEX_OWNER, MUTEX_USERS};
+use super::kinds::MUTEX_USERS;
 use crate::engine::fiber::lock_marks::{self, Mark};
-use crate::sys;
+use crate::sys::{self, loader::MUTEX_OWNER};
 
 /// The most threads that are followed, each of which waits for a mutex of the next.
 const LONGEST_CHAIN: u32 = 8;

@@ -13,13 +13,10 @@ use super::holder::{self, Holder};
 use super::real;
 use crate::engine::fiber::plain_calls::disabled;
 use crate::hook::futex;
+use crate::sys::loader::{MUTEX_COUNT, MUTEX_OWNER, MUTEX_TYPE};
 
-/// The fields of a mutex, as indexes of 32-bit words: how often its owner has taken it, the
-/// owner's thread ID, the number of its users, and its type.
-const MUTEX_COUNT: usize = 1;
-pub(super) const MUTEX_OWNER: usize = 2;
+/// The field of a mutex that has the number of its users, as an index of 32-bit words.
 pub(super) const MUTEX_USERS: usize = 3;
-const MUTEX_TYPE: usize = 4;
 /// The bits of a mutex's type that say "recursive" or "error-checking", and the bit "robust".
 const TYPE_BITS: c_int = 3;
 const ROBUST: c_int = 16;
@@ -75,7 +72,7 @@ impl Lock {
         once: c_int => Once
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn address(self) -> usize {
         self.pointer.addr()
     }
@@ -92,7 +89,7 @@ impl Lock {
     }
 
     /// Takes the lock for the thread, if it is free.
-    #[inline]
+    #[inline(always)]
     pub(super) fn try_lock(self) -> c_int {
         // SAFETY: the invariants of the type.
         unsafe {
@@ -108,7 +105,7 @@ impl Lock {
     }
 
     /// Blocks the thread until it has the lock.
-    #[inline]
+    #[inline(always)]
     pub(super) fn lock(self) -> c_int {
         // SAFETY: the invariants of the type.
         unsafe {
@@ -143,7 +140,7 @@ impl Lock {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn unlock(self) -> c_int {
         // SAFETY: the invariants of the type.
         unsafe {
@@ -161,18 +158,18 @@ impl Lock {
         if matches!(self.kind, Kind::Mutex | Kind::Spin) { 1 } else { u32::MAX }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn is_shared(self) -> bool {
         self.kind == Kind::Read
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn prefers_writers(self) -> bool {
         matches!(self.kind, Kind::Read | Kind::Write) && self.field(RWLOCK_PREFERENCE) == PREFERS_WRITERS
     }
 
     /// Whether the calling thread, which has the lock, has had it before its last call, too.
-    #[inline]
+    #[inline(always)]
     pub(super) fn is_taken_again(self) -> bool {
         self.kind == Kind::Mutex && self.field(MUTEX_COUNT) > 1
     }
@@ -187,7 +184,7 @@ impl Lock {
     }
 
     /// Whether this is a `pthread_once_t` whose routine has ended.
-    #[inline]
+    #[inline(always)]
     pub(super) fn is_done(self) -> bool {
         self.kind == Kind::Once && self.field(0) & ONCE_DONE != 0
     }
@@ -212,7 +209,7 @@ impl Lock {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn field(self, index: usize) -> c_int {
         // SAFETY: the lock is alive, and callers name an aligned word of its kind.
         let word = unsafe { AtomicI32::from_ptr(self.pointer.cast::<c_int>().add(index)) };

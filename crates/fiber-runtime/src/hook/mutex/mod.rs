@@ -31,6 +31,9 @@
 //! Some releases bypass the hooks: that in a thread's `pthread_cond_wait`, and those of other
 //! processes. So a parked fiber also tries again after a pause that grows with its wait.
 //!
+//! The functions of a lock without contention are inlined into each symbol, which fixes the kind
+//! of the lock.
+//!
 //! Neither a cancellation nor the deadline of a scope ends a wait, because callers expect no error.
 
 mod holder;
@@ -77,19 +80,29 @@ enum Parks {
 }
 
 /// Takes `lock` for the running `fiber` if that needs no wait. Returns libc's error number.
-#[inline]
+#[inline(always)]
 fn try_take(fiber: &Header, lock: Lock) -> c_int {
     if stands_back(lock) { EBUSY } else { admit(fiber, lock, lock.try_lock()) }
 }
 
+/// Yields now and then for a caller that has failed to take `lock`. Otherwise a loop of tries would
+/// never let a holder on the same worker go on.
+#[cold]
+fn let_the_holder_go_on(fiber: &Header, lock: Lock) {
+    // A simulated crash at this point would leak the locks that the caller holds.
+    if is_of_another_fiber(fiber, lock) && fiber.group.is_none() {
+        keeping_errno(|| park::operation_budget(futex::may_park));
+    }
+}
+
 /// Whether a reader must let a parked writer go first, of which libc does not know.
-#[inline]
+#[inline(always)]
 fn stands_back(lock: Lock) -> bool {
     lock.is_shared() && lock.prefers_writers() && lock_marks::has(lock.address(), Mark::writer())
 }
 
 /// Turns libc's answer to the thread into the answer to `fiber`, and lists a lock that it has got.
-#[inline]
+#[inline(always)]
 fn admit(fiber: &Header, lock: Lock, result: c_int) -> c_int {
     match result {
         0 if lock.is_taken_again() && is_of_another_fiber(fiber, lock) => {
@@ -106,13 +119,14 @@ fn admit(fiber: &Header, lock: Lock, result: c_int) -> c_int {
 }
 
 /// Whether a suspended fiber holds `lock`, and the running `fiber` does not.
+#[cold]
 fn is_of_another_fiber(fiber: &Header, lock: Lock) -> bool {
     lock_marks::has(lock.address(), Mark::holder()) && !held_locks::contains(fiber, lock.address())
 }
 
 /// Takes `lock` for the running `fiber`. Returns libc's error number. `deadline` is called only if
 /// the fiber must wait.
-#[inline]
+#[inline(always)]
 fn take(
     fiber: &Header,
     lock: Lock,
@@ -236,30 +250,34 @@ fn park_for(fiber: &Header, lock: Lock, deadline: Option<Instant>, is_simulated:
 }
 
 /// Releases `lock`, in a fiber or a thread. Returns libc's error number.
-#[inline]
+#[inline(always)]
 fn release(lock: Lock) -> c_int {
-    let refusal = Worker::with_current_fiber(|_, fiber| {
-        if held_locks::remove(fiber, lock.address()) {
-            return None;
-        }
+    // SAFETY: the references end with this function.
+    if let Some((_, fiber)) = unsafe { Worker::current_fiber() }
+        && !held_locks::remove(fiber, lock.address())
+    {
         if lock.checks_owner() && is_of_another_fiber(fiber, lock) {
-            return Some(libc::EPERM);
+            return libc::EPERM;
         }
         held_locks::remove_unlisted(fiber);
-        None
-    });
-    refusal.flatten().unwrap_or_else(|| {
-        let result = lock.unlock();
-        wake(lock);
-        result
-    })
+    }
+    let result = lock.unlock();
+    wake(lock);
+    result
 }
 
 /// Wakes the fibers that may take `lock` now. Its memory may have been freed, and is not read.
-#[inline]
+#[inline(always)]
 fn wake(lock: Lock) {
     // Pairs with the fence with which a waiter enters its queue.
     fence(Ordering::SeqCst);
+    if lock_marks::may_have(lock.address()) {
+        wake_if_marked(lock);
+    }
+}
+
+#[cold]
+fn wake_if_marked(lock: Lock) {
     if lock_marks::has(lock.address(), Mark::Waiter) {
         PROMISED.set(lock.address());
         keeping_errno(|| futex::signal(lock.address(), lock.most_holders()));

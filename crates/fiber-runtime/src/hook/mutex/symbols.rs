@@ -7,7 +7,7 @@ use libc::{pthread_cond_t, pthread_mutex_t, pthread_rwlock_t, pthread_spinlock_t
 
 use super::kinds::Lock;
 use super::real::{self, Routine};
-use super::{Parks, release, take, try_take};
+use super::{Parks, let_the_holder_go_on, release, take, try_take};
 use crate::engine::fiber::held_locks;
 use crate::engine::scheduler::worker::Worker;
 use crate::hook::symbols::Symbol;
@@ -151,15 +151,22 @@ define! {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn lock(lock: Lock) -> c_int {
-    Worker::with_current_fiber(|_, fiber| take(fiber, lock, Parks::IfTheHolderWaits, || Ok(None)))
-        .unwrap_or_else(|| lock.lock())
+    // SAFETY: the references end with this function.
+    let Some((_, fiber)) = (unsafe { Worker::current_fiber() }) else { return lock.lock() };
+    take(fiber, lock, Parks::IfTheHolderWaits, || Ok(None))
 }
 
-#[inline]
+#[inline(always)]
 fn try_lock(lock: Lock) -> c_int {
-    Worker::with_current_fiber(|_, fiber| try_take(fiber, lock)).unwrap_or_else(|| lock.try_lock())
+    // SAFETY: the references end with this function.
+    let Some((_, fiber)) = (unsafe { Worker::current_fiber() }) else { return lock.try_lock() };
+    let result = try_take(fiber, lock);
+    if result == libc::EBUSY {
+        let_the_holder_go_on(fiber, lock);
+    }
+    result
 }
 
 /// Takes `lock` before the time `end` of `clock`. Returns `None` outside a fiber.
