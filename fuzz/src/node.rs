@@ -73,7 +73,8 @@ pub(crate) fn with_new_node<T: Send + 'static>(
     };
     let simulate = move || {
         sim::shrink_limits(tiny_limits.into());
-        let simulation = Sim::new(1).hooks(false).stack_size(stack_bytes);
+        // SAFETY: no fiber waits while it uses a thread-local.
+        let simulation = unsafe { Sim::with_seed(1) }.hooks(false).stack_size(stack_bytes);
         simulation.run(|| Host::new("node").spawn(on_host).join().expect("the host does not panic"))
     };
     // A new thread has no Lua machine and no cache of an earlier input.

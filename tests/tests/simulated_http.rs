@@ -62,9 +62,12 @@ fn ask_through_faults() -> Vec<String> {
 #[test]
 fn requests_survive_faults_and_a_seed_gives_one_trace_in_two_processes() {
     assert_same_in_two_processes(|| {
-        let explorer = Explorer::new(0..20).configure(Sim::threads_as_fibers).check_determinism();
+        // SAFETY: no fiber waits while it uses a thread-local.
+        let explorer =
+            unsafe { Explorer::with_seeds(0..20) }.configure(Sim::threads_as_fibers).check_determinism();
         explorer.check(|| drop(ask_through_faults()));
-        let sim = Sim::new(7).threads_as_fibers();
+        // SAFETY: no fiber waits while it uses a thread-local.
+        let sim = unsafe { Sim::with_seed(7) }.threads_as_fibers();
         (sim.run(ask_through_faults), sim.trace_hash())
     });
 }

@@ -47,7 +47,7 @@
 //! - [`soundness`]: when all this is safe, and which test shows it.
 //!
 //! # Features
-//! All features but `sim-std` and `unsafe-sim` are on by default.
+//! All features but `sim-std` are on by default.
 //!
 //! | feature | what it adds |
 //! |---|---|
@@ -56,7 +56,6 @@
 //! | `io_manager` | [`io_manager`] |
 //! | `sim` | running simulations: [`sim::Sim`], [`sim::Explorer`], [`sim::Host`], [`sim::network`], [`sim::Group`] |
 //! | `sim-std` | in a simulation, `std::net`, `Instant`, `SystemTime` and `HashMap` follow the seed |
-//! | `unsafe-sim` | `Sim::new`, `Explorer::new` and `sim::explore`; enabling it promises the condition of [`sim::Sim::with_seed`] |
 
 pub mod cpu;
 #[cfg(feature = "diagnostics")]

@@ -3,8 +3,15 @@
 use std::io;
 
 use crate::runtime::{Builder, Runtime};
+use crate::sim::Sim;
 
 pub(crate) fn start(builder: Builder) -> io::Result<Runtime> {
     // SAFETY: no fiber of these tests waits while it uses a thread-local.
     unsafe { builder.start() }
+}
+
+/// Returns the simulation of `seed`.
+pub(crate) fn simulation(seed: u64) -> Sim {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    unsafe { Sim::with_seed(seed) }
 }

@@ -1,14 +1,14 @@
-//! The clerk for plain threads: a runtime of its own with one worker.
+//! The clerks for plain threads, each of which owns a runtime.
 
 use std::io;
 use std::net::SocketAddr;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Deref};
 use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_rpc::tls::ClientTls;
+use fiber_runtime::Runtime;
 use fiber_runtime::sync::channel;
-use fiber_runtime::{Builder, Runtime};
 use kv_protocol::command::{Change, NodeStatus, ReadMode, Reply, ScanPage};
 
 use super::{
@@ -54,21 +54,18 @@ impl BlockingClerk {
         tls: Option<ClientTls>,
         credentials: Credentials,
     ) -> io::Result<BlockingClerk> {
-        BlockingClerk::with_builder(Runtime::builder(), endpoints, config, tls, credentials)
+        // The profile is that of the calling program, which a client library must not refuse.
+        let builder = Runtime::builder().workers(1).name("clerk").allow_panic_abort(true);
+        BlockingClerk::on(crate::runtime::start(builder)?, endpoints, config, tls, credentials)
     }
 
-    /// As [`BlockingClerk::with_credentials`], with further settings of the runtime.
-    #[doc(hidden)]
-    pub fn with_builder(
-        builder: Builder,
+    fn on(
+        runtime: Runtime,
         endpoints: Vec<SocketAddr>,
         config: ClerkConfig,
         tls: Option<ClientTls>,
         credentials: Credentials,
     ) -> io::Result<BlockingClerk> {
-        // The profile is that of the calling program, which a client library must not refuse.
-        let builder = builder.workers(1).name("clerk").allow_panic_abort(true);
-        let runtime = crate::runtime::start(builder)?;
         let clerk = runtime.block_on(move || Clerk::with_credentials(endpoints, config, tls, credentials))?;
         Ok(BlockingClerk { clerk, runtime })
     }
@@ -78,13 +75,6 @@ impl BlockingClerk {
     pub fn with_read_mode(mut self, mode: ReadMode) -> BlockingClerk {
         self.clerk = self.clerk.with_read_mode(mode);
         self
-    }
-
-    /// Runs `operation` in a fiber. By the feature `unsafe-run`, the program promises the condition
-    /// of [`Builder::start`](fiber_runtime::Builder::start) for every such operation.
-    #[cfg(feature = "unsafe-run")]
-    pub fn run<T: Send + 'static>(&self, operation: impl FnOnce(&Clerk) -> T + Send + 'static) -> T {
-        self.in_fiber(operation)
     }
 
     fn in_fiber<T: Send + 'static>(&self, operation: impl FnOnce(&Clerk) -> T + Send + 'static) -> T {
@@ -258,5 +248,41 @@ impl BlockingClerk {
     /// As there.
     pub fn status(&self, node: SocketAddr) -> Result<NodeStatus, ClerkError> {
         self.in_fiber(move |clerk| clerk.status(node))
+    }
+}
+
+/// A [`BlockingClerk`] that also runs closures of the program in fibers.
+///
+/// The program starts the runtime. So it has promised the condition of
+/// [`Builder::start`](fiber_runtime::Builder::start) for these closures.
+#[derive(Debug)]
+pub struct RuntimeClerk(BlockingClerk);
+
+impl RuntimeClerk {
+    /// As [`Clerk::with_credentials`], on `runtime`.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn new(
+        runtime: Runtime,
+        endpoints: Vec<SocketAddr>,
+        config: ClerkConfig,
+        tls: Option<ClientTls>,
+        credentials: Credentials,
+    ) -> io::Result<RuntimeClerk> {
+        BlockingClerk::on(runtime, endpoints, config, tls, credentials).map(RuntimeClerk)
+    }
+
+    /// Runs `operation` in a fiber, and returns its result.
+    pub fn run<T: Send + 'static>(&self, operation: impl FnOnce(&Clerk) -> T + Send + 'static) -> T {
+        self.0.in_fiber(operation)
+    }
+}
+
+impl Deref for RuntimeClerk {
+    type Target = BlockingClerk;
+
+    fn deref(&self) -> &BlockingClerk {
+        &self.0
     }
 }

@@ -48,6 +48,8 @@ mod watch_error;
 mod writes;
 
 #[cfg(test)]
+mod testing;
+#[cfg(test)]
 mod tests;
 
 use std::io;
@@ -72,7 +74,7 @@ pub use kv_protocol::wire::login::Credentials;
 pub use kv_protocol::wire::proto::{ChangeMemberRequest, MemberChange, MemberEntry};
 
 pub use backup::DumpError;
-pub use blocking::BlockingClerk;
+pub use blocking::{BlockingClerk, RuntimeClerk};
 pub use transactions::{Lifetime, Operation, Transaction, TransactionOutcome};
 pub use watch::Watch;
 pub use watch_error::WatchError;

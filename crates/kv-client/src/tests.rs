@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Server, ServerHandle, Status};
-use fiber_runtime::sim::{Host, Sim};
+use fiber_runtime::sim::Host;
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::{Runtime, time};
 use kv_protocol::command::{
@@ -22,6 +22,7 @@ use kv_protocol::wire::proto::{
 use kv_store::machine::KvMachine;
 
 use super::{Attempts, Clerk, ClerkConfig, ClerkError, Operation, Transaction};
+use crate::testing::simulation;
 
 /// What happens to one call.
 #[derive(Clone, Copy, Debug)]
@@ -129,7 +130,7 @@ fn in_runtime(test: impl FnOnce() + Send + 'static) {
 }
 
 fn in_simulation(test: impl FnOnce() + Send + 'static) {
-    Sim::new(1).hooks(false).run(move || Host::new("both").spawn(test).join().unwrap());
+    simulation(1).hooks(false).run(move || Host::new("both").spawn(test).join().unwrap());
 }
 
 /// Runs `test` with a clerk of a server with these faults.
@@ -252,7 +253,7 @@ fn a_write_to_a_cluster_that_does_not_answer_is_not_done() {
 
 #[test]
 fn an_attempt_that_the_deadline_cuts_short_does_not_hide_the_cause() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let timeout = Duration::from_secs(1);
         let mut attempts = Attempts {
             deadline: time::now() + timeout,
@@ -276,7 +277,7 @@ fn an_attempt_that_the_deadline_cuts_short_does_not_hide_the_cause() {
 
 #[test]
 fn a_clerk_that_knows_many_nodes_finds_the_one_that_runs_quickly() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let millis = Duration::from_millis;
         let mut attempts = Attempts {
             deadline: time::now() + millis(60_000),

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_client::{BlockingClerk, ClerkError, Lifetime, Operation, ScanPage, Transaction, TransactionOutcome};
+use kv_client::{ClerkError, Lifetime, Operation, RuntimeClerk, ScanPage, Transaction, TransactionOutcome};
 use kv_protocol::command::{Call, Program, ReadMode, Reply};
 use kv_protocol::table::CROSS_SLOT;
 
@@ -18,7 +18,7 @@ type Result<T> = std::result::Result<T, ClerkError>;
 
 /// One of the databases that Redis clients choose with `SELECT`.
 pub(crate) struct Database<'a> {
-    pub(crate) clerk: &'a BlockingClerk,
+    pub(crate) clerk: &'a RuntimeClerk,
     pub(crate) number: u8,
 }
 

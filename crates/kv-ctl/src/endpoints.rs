@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fiber_runtime::time;
 use kv_archive::calls::{BASE, Order, call};
-use kv_client::BlockingClerk;
+use kv_client::RuntimeClerk;
 use kv_config::{Config, is_address, look_up, node_lines};
 use kv_node::peers::full_status::FullStatus;
 use kv_node::verdict::Vitals;
@@ -133,7 +133,7 @@ impl Endpoint {
     }
 
     /// The status of the node, or why it does not answer.
-    pub(crate) fn status(&self, clerk: &BlockingClerk) -> Result<Identified, String> {
+    pub(crate) fn status(&self, clerk: &RuntimeClerk) -> Result<Identified, String> {
         let mut problem = String::new();
         for &address in self.found.as_ref().map_err(String::clone)? {
             match clerk.run(move |clerk| clerk.status_as(address)) {
@@ -145,17 +145,17 @@ impl Endpoint {
     }
 
     /// Which members are up, if the node reports that.
-    pub(crate) fn health(&self, clerk: &BlockingClerk) -> Option<Health> {
+    pub(crate) fn health(&self, clerk: &RuntimeClerk) -> Option<Health> {
         self.found.iter().flatten().find_map(|&address| clerk.run(move |clerk| clerk.health(address)).ok())
     }
 
     /// The hot keys of the node; `None` if it does not answer, or the user may not see them.
-    pub(crate) fn hot_keys(&self, clerk: &BlockingClerk) -> Option<KeyTotals> {
+    pub(crate) fn hot_keys(&self, clerk: &RuntimeClerk) -> Option<KeyTotals> {
         self.found.iter().flatten().find_map(|&address| clerk.run(move |clerk| clerk.hot_keys_at(address)))
     }
 
     /// The members as the node knows them.
-    pub(crate) fn members(&self, clerk: &BlockingClerk) -> Option<Vec<MemberEntry>> {
+    pub(crate) fn members(&self, clerk: &RuntimeClerk) -> Option<Vec<MemberEntry>> {
         self.found
             .iter()
             .flatten()
@@ -163,7 +163,7 @@ impl Endpoint {
     }
 
     /// The node's report on all shards, or why there is none.
-    pub(crate) fn shards(&self, clerk: &BlockingClerk) -> Result<Report, String> {
+    pub(crate) fn shards(&self, clerk: &RuntimeClerk) -> Result<Report, String> {
         let mut problem = String::new();
         for &address in self.found.as_ref().map_err(String::clone)? {
             match clerk.run(move |clerk| clerk.shards_at(address)) {
@@ -177,7 +177,7 @@ impl Endpoint {
     /// Orders a base of the archive, or looks at that order.
     pub(crate) fn order_base(
         &self,
-        clerk: &BlockingClerk,
+        clerk: &RuntimeClerk,
         number: Option<u64>,
         timeout: Duration,
     ) -> Result<Order, String> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use kv_client::BlockingClerk;
+use kv_client::RuntimeClerk;
 use kv_protocol::wire::hot_keys::{KeyTotals, heaviest};
 
 use crate::endpoints::{Endpoint, at_once};
@@ -19,7 +19,7 @@ pub(crate) struct Counted {
 }
 
 impl Counted {
-    pub(crate) fn ask(clerk: &BlockingClerk, surveys: &Surveys) -> Counted {
+    pub(crate) fn ask(clerk: &RuntimeClerk, surveys: &Surveys) -> Counted {
         let serves = |look: &&Look| look.status.as_ref().is_ok_and(|status| !status.is_witness);
         let addresses: Vec<String> =
             surveys.nodes().filter(serves).map(|look| look.address.clone()).collect();

@@ -42,7 +42,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::CommandFactory as _;
-use kv_client::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Operation, Transaction, Watch};
+use kv_client::{Clerk, ClerkConfig, ClerkError, Lifetime, Operation, RuntimeClerk, Transaction, Watch};
 use kv_process::runtime::date::unix_time;
 use kv_protocol::slots::Slots;
 use kv_protocol::wire::Extent;
@@ -157,7 +157,7 @@ impl From<ClerkError> for CtlError {
 
 /// The nodes of a cluster, and how to talk about them.
 struct Session {
-    clerk: BlockingClerk,
+    clerk: RuntimeClerk,
     endpoints: Vec<Endpoint>,
     output: Output,
     timeout: Duration,
@@ -194,15 +194,10 @@ impl Session {
         }
         let config = ClerkConfig { timeout, ..ClerkConfig::default() };
         let credentials = arguments.login.load(conf.as_ref()).map_err(CtlError::Start)?;
-        let clerk = BlockingClerk::with_builder(
-            // A command may wait for a slow terminal or disk. Its user needs no report of that.
-            fiber_runtime::Runtime::builder().hog_limit(Duration::ZERO),
-            addresses(&endpoints).map_err(CtlError::Start)?,
-            config,
-            tls,
-            credentials,
-        )
-        .map_err(|error| CtlError::Start(format!("cannot start the client: {error}")))?;
+        let found = addresses(&endpoints).map_err(CtlError::Start)?;
+        let clerk = kv_process::runtime::start_for_clerk()
+            .and_then(|runtime| RuntimeClerk::new(runtime, found, config, tls, credentials))
+            .map_err(|error| CtlError::Start(format!("cannot start the client: {error}")))?;
         let is_prompt = matches!(arguments.command, Command::Prompt);
         let database = arguments.database;
         Ok(Session { clerk, endpoints, output, timeout, database, is_default, is_prompt })
@@ -432,7 +427,7 @@ impl Session {
 }
 
 /// Refuses to write many keys into a cluster that has some, unless that is wanted.
-fn may_fill(clerk: &BlockingClerk, slots: Option<&Slots>, force: bool) -> Result<(), CtlError> {
+fn may_fill(clerk: &RuntimeClerk, slots: Option<&Slots>, force: bool) -> Result<(), CtlError> {
     if force || backup::is_empty(clerk, slots.cloned())? {
         return Ok(());
     }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use kv_client::{BlockingClerk, Clerk, ClerkError};
+use kv_client::{Clerk, ClerkError, RuntimeClerk};
 use kv_protocol::slots::limits::mebibytes;
 use kv_protocol::slots::{BreachKind, Loss, ReshardRequest, ShardId, Slots, silence};
 use kv_protocol::wire::shards::{Listed, Report};
@@ -217,7 +217,7 @@ fn check_plan(request: &ReshardRequest, report: &Report) -> Result<(), String> {
 /// # Errors
 /// A step is refused, no node answers for `timeout`, or `is_stopping` returns true.
 pub fn join_shards(
-    clerk: &BlockingClerk,
+    clerk: &RuntimeClerk,
     new: &[Vec<String>],
     timeout: Duration,
     is_stopping: &dyn Fn() -> bool,
@@ -291,7 +291,7 @@ fn added_slots(before: &[Loss], after: &[Loss]) -> Slots {
 /// Waits until the goal is reached. Asks the nodes of all shards in turn when one does not answer,
 /// and gives up when none has answered for `timeout`.
 fn settle(
-    clerk: &BlockingClerk,
+    clerk: &RuntimeClerk,
     request: &ReshardRequest,
     mut report: Report,
     timeout: Duration,

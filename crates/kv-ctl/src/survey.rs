@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use kv_client::BlockingClerk;
+use kv_client::RuntimeClerk;
 use kv_node::peers::full_status::FullStatus;
 use kv_node::verdict::{ShardFacts, Vitals};
 use kv_protocol::command::{Health, Role};
@@ -48,7 +48,7 @@ pub(crate) struct Surveys {
 impl Surveys {
     /// Asks the nodes at `endpoints`, and those of all shards that they name. If they do not
     /// answer, the shards are those of the `earlier` report.
-    pub(crate) fn take(clerk: &BlockingClerk, endpoints: &[Endpoint], earlier: Option<&Report>) -> Surveys {
+    pub(crate) fn take(clerk: &RuntimeClerk, endpoints: &[Endpoint], earlier: Option<&Report>) -> Surveys {
         let given = Survey::take(clerk, endpoints);
         let mut answering = given.nodes.iter().filter(|look| look.status.is_ok());
         let report = answering.find_map(|look| Endpoint::new(look.address.clone()).shards(clerk).ok());
@@ -94,7 +94,7 @@ pub(crate) struct Survey {
 
 impl Survey {
     /// Asks the nodes at `endpoints`, and then the members that have not answered there.
-    pub(crate) fn take(clerk: &BlockingClerk, endpoints: &[Endpoint]) -> Survey {
+    pub(crate) fn take(clerk: &RuntimeClerk, endpoints: &[Endpoint]) -> Survey {
         let mut looks = ask(clerk, endpoints);
         // An answer may name members that the first nodes do not know.
         let members = loop {
@@ -192,7 +192,7 @@ impl Survey {
 }
 
 /// Asks all at the same time.
-fn ask(clerk: &BlockingClerk, endpoints: &[Endpoint]) -> Vec<Look> {
+fn ask(clerk: &RuntimeClerk, endpoints: &[Endpoint]) -> Vec<Look> {
     let ask_one = |endpoint: &Endpoint| {
         let answer = endpoint.status(clerk);
         let cluster = answer.as_ref().ok().and_then(|answer| answer.cluster_id.clone());

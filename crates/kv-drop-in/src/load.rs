@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sync::channel;
 use fiber_runtime::{offload, time};
-use kv_client::{BlockingClerk, ClerkConfig, Credentials};
+use kv_client::{ClerkConfig, Credentials, RuntimeClerk};
 use kv_config::stored::{MEMORY_SETTING, POLICY_SETTING, stored_setting};
 use kv_config::{Config, Password, look_up};
 use kv_listeners::api::NodeApi;
@@ -359,7 +359,8 @@ fn import_through_peer_port(config: &Config, file: &File) -> Result<Loaded, Stri
         let own = config.member(0).expect("the plan has node 0");
         let tls = config.client_tls().map_err(io::Error::other)?;
         let secret = Credentials::Secret(config.settings.read_cluster_secret()?);
-        BlockingClerk::with_credentials(look_up(&own.rpc)?, ClerkConfig::default(), tls, secret)
+        let runtime = kv_process::runtime::start_for_clerk()?;
+        RuntimeClerk::new(runtime, look_up(&own.rpc)?, ClerkConfig::default(), tls, secret)
     };
     let clerk = connect().map_err(|error| format!("cannot start the import: {error}"))?;
     import_rdb(&clerk, file, Policy::at_start())

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! **This crate is internal**, and any release may change it.
-#![forbid(unsafe_code)]
+#![cfg_attr(not(test), forbid(unsafe_code))]
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 
 pub mod auth;
@@ -22,6 +22,8 @@ pub mod peers;
 pub mod shards;
 pub mod status;
 pub mod storage;
+#[cfg(test)]
+mod testing;
 pub mod topology;
 pub mod traces;
 pub mod verdict;

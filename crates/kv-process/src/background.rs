@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_failure_is_shown_once_it_lasts_and_until_its_own_instance_succeeds() {
-        fiber_runtime::sim::Sim::new(0).run(|| {
+        crate::testing::simulation(0).run(|| {
             let failures = Failures::default();
             for reason in ["first", "second"] {
                 failures.set_for(Job::Accept, 1, Some(reason.to_owned()));

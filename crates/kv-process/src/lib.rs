@@ -13,3 +13,5 @@ pub mod metrics;
 pub mod net;
 pub mod runtime;
 pub mod sorting;
+#[cfg(test)]
+mod testing;

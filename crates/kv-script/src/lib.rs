@@ -8,7 +8,7 @@
 //! ```
 //!
 //! **This crate is internal**, and any release may change it.
-#![forbid(unsafe_code)]
+#![cfg_attr(not(test), forbid(unsafe_code))]
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 
 mod engine;

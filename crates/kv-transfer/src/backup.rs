@@ -5,7 +5,7 @@ use std::io::{self, BufRead as _, BufReader, Seek as _, Write as _};
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
-use kv_client::{BlockingClerk, Clerk, ClerkError, DumpError};
+use kv_client::{Clerk, ClerkError, DumpError, RuntimeClerk};
 use kv_listeners::resp::decode::{self, Arguments, Decoder, RequestBatch};
 use kv_protocol::command::position::hash;
 use kv_protocol::slots::{Slots, slot};
@@ -38,7 +38,7 @@ const TITLE: &[u8] = b"kvserver backup ";
 ///
 /// # Errors
 /// Why there is no file.
-pub fn backup(clerk: &BlockingClerk, path: &Path, extent: Extent) -> Result<u64, String> {
+pub fn backup(clerk: &RuntimeClerk, path: &Path, extent: Extent) -> Result<u64, String> {
     let write = |mut file: File| {
         clerk
             .run(move |clerk| receive(clerk, extent, |part| file.write_all(part)))
@@ -83,7 +83,7 @@ pub(crate) fn receive(
 ///
 /// # Errors
 /// It does not answer, or does not serve the chosen slots.
-pub fn is_empty(clerk: &BlockingClerk, chosen: Option<Slots>) -> Result<bool, ClerkError> {
+pub fn is_empty(clerk: &RuntimeClerk, chosen: Option<Slots>) -> Result<bool, ClerkError> {
     let extent = if chosen.is_some() { Extent::Partial } else { Extent::Whole };
     clerk.run(move |clerk| {
         let mut records = Records::new();

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
 
-use kv_client::{BlockingClerk, Clerk, DumpError};
+use kv_client::{Clerk, DumpError, RuntimeClerk};
 use kv_protocol::wire::Extent;
 use kv_values::rdb::{Report, Target, Writer};
 
@@ -17,7 +17,7 @@ use crate::files;
 /// # Errors
 /// Why there is no file. What the `target` lacks is such a reason, without `skips_others`.
 pub fn export(
-    clerk: &BlockingClerk,
+    clerk: &RuntimeClerk,
     path: &Path,
     extent: Extent,
     target: Target,

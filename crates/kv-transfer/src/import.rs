@@ -8,7 +8,7 @@ use std::fs::{File, Metadata};
 use std::io::{BufReader, Seek as _};
 use std::path::{Path, PathBuf};
 
-use kv_client::BlockingClerk;
+use kv_client::RuntimeClerk;
 use kv_store::keyspace::Totals;
 use kv_values::rdb::{Part, RdbError, Reader};
 
@@ -34,7 +34,7 @@ const STILL_WRITTEN: &str = "a server has written to the append-only files durin
 /// # Errors
 /// Why it stopped. Nothing is written if a file is damaged, or has keys that are not to be left
 /// out.
-pub fn import_files(clerk: &BlockingClerk, path: &Path, policy: Policy) -> Result<Loaded, String> {
+pub fn import_files(clerk: &RuntimeClerk, path: &Path, policy: Policy) -> Result<Loaded, String> {
     let name = files::name(path)?;
     let named = |problem: &dyn std::fmt::Display| format!("{name}: {problem}");
     let import = |file: &File| import_rdb(clerk, file, policy.clone()).map_err(|it| named(&it));
@@ -81,7 +81,7 @@ fn lengths(paths: &[PathBuf]) -> Vec<Option<u64>> {
 }
 
 /// As [`import_files`], for an RDB file. Writes nothing and returns `None` if it has commands.
-pub fn import_rdb(clerk: &BlockingClerk, file: &File, policy: Policy) -> Result<Option<Loaded>, LoadError> {
+pub fn import_rdb(clerk: &RuntimeClerk, file: &File, policy: Policy) -> Result<Option<Loaded>, LoadError> {
     let file = file.try_clone().map_err(|error| error.to_string())?;
     clerk.run(move |clerk| {
         let mut preflight = Preflight::begin(clerk)?;

@@ -2,7 +2,7 @@
 //! crates `kv-*`, and `docs/internals/architecture.md` follows a request through them.
 //!
 //! **This library is internal**, and any release may change it. Rust programs use `kv-client`.
-#![forbid(unsafe_code)]
+#![cfg_attr(not(test), forbid(unsafe_code))]
 #![allow(rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 
 pub mod daemon;

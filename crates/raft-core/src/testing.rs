@@ -2,6 +2,7 @@
 
 use std::io;
 
+use fiber_runtime::sim::Sim;
 use fiber_runtime::{Builder, Runtime};
 
 /// A panic with this message stops a replica. Unlike any other, it does not fail a simulation.
@@ -12,4 +13,10 @@ pub(crate) fn start(builder: Builder) -> io::Result<Runtime> {
     moon_testkit::turn::take_turn();
     // SAFETY: no fiber waits while it uses a thread-local.
     unsafe { builder.start() }
+}
+
+/// Returns the simulation of `seed`.
+pub(crate) fn simulation(seed: u64) -> Sim {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    unsafe { Sim::with_seed(seed) }
 }

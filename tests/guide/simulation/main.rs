@@ -118,7 +118,8 @@ fn simulate(seed: u64, body: impl FnOnce() + Send) -> Trace {
     trace::install();
     let run = move || {
         // Simulations on other threads share the locks of statics.
-        let sim = Sim::new(seed).hooks(false);
+        // SAFETY: no fiber waits while it uses a thread-local.
+        let sim = unsafe { Sim::with_seed(seed) }.hooks(false);
         sim.run(|| {
             trace::start_clock();
             body();

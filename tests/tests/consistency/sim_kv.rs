@@ -357,7 +357,8 @@ struct Totals {
 }
 
 fn run(nodes: usize, seed: u64, totals: &mut Totals) -> Result<u64, String> {
-    let sim = Sim::new(seed);
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let sim = unsafe { Sim::with_seed(seed) };
     let result = sim.run(|| {
         let stores: Arc<Mutex<BTreeMap<NodeId, Store>>> = Arc::default();
         let made = Arc::clone(&stores);

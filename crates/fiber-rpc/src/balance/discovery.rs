@@ -131,13 +131,13 @@ impl Discovery {
 
 #[cfg(test)]
 mod tests {
-    use fiber_runtime::sim::Sim;
 
     use super::*;
+    use crate::testing::simulation;
 
     #[test]
     fn peers_are_the_addresses_of_the_last_answer_and_those_that_were_added() {
-        Sim::new(1).run(|| {
+        simulation(1).run(|| {
             let address = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
             let balanced = Balanced::channels([address(9)], ChannelConfig::lan(), BalanceConfig::default());
             let mut discovery = Discovery::new("db:7".parse().unwrap(), ChannelConfig::lan());

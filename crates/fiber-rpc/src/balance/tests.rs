@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use fiber_runtime::sim::{Explorer, Sim};
+use fiber_runtime::sim::Explorer;
 use fiber_runtime::{JoinHandle, spawn};
 use moon_testkit::effort::few_or_all;
 
 use super::*;
 use crate::client::testing::*;
 use crate::client::{Hedge, HedgeConfig, HedgeDelay, Retry, RetryConfig};
+use crate::testing::simulation;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -140,7 +141,7 @@ fn shares(nodes: &[Node], time: Duration) -> Vec<f64> {
 
 #[test]
 fn peer_that_is_50_ms_slower_loses_its_share_within_10_s_and_gets_it_back() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let nodes = nodes(5);
         let balanced = balanced(&nodes, policy(Policy::PeakEwma));
         let callers = load(balanced, 20);
@@ -162,7 +163,7 @@ fn peer_that_is_50_ms_slower_loses_its_share_within_10_s_and_gets_it_back() {
 
 #[test]
 fn least_loaded_gives_a_slow_peer_less_since_its_calls_pile_up() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let nodes = nodes(5);
         let balanced = balanced(&nodes, policy(Policy::LeastLoaded));
         let callers = load(balanced, 40);
@@ -178,7 +179,7 @@ fn least_loaded_gives_a_slow_peer_less_since_its_calls_pile_up() {
 
 #[test]
 fn round_robin_is_even_and_skips_absent_peers() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let nodes = nodes(5);
         let balanced = balanced(&nodes, policy(Policy::RoundRobin));
         let calls = |count: usize| {
@@ -199,7 +200,7 @@ fn round_robin_is_even_and_skips_absent_peers() {
 #[test]
 fn absent_peers_are_not_called_while_others_are_there() {
     for policy_of in [Policy::RoundRobin, Policy::LeastLoaded, Policy::PeakEwma] {
-        Sim::new(1).run(|| {
+        simulation(1).run(|| {
             let nodes = nodes(3);
             let balanced = balanced(&nodes, policy(policy_of));
             nodes[0].is_away(true);
@@ -222,7 +223,7 @@ fn absent_peers_are_not_called_while_others_are_there() {
 #[test]
 fn peer_whose_calls_fail_is_ejected_and_returns_gradually() {
     for policy_of in [Policy::RoundRobin, Policy::LeastLoaded] {
-        Sim::new(3).run(|| {
+        simulation(3).run(|| {
             let nodes = nodes(5);
             let config = BalanceConfig { policy: policy_of, ..BalanceConfig::default() };
             let balanced = balanced(&nodes, config);
@@ -249,7 +250,7 @@ fn peer_whose_calls_fail_is_ejected_and_returns_gradually() {
 
 #[test]
 fn peer_that_fails_every_third_call_is_found_by_its_share_of_successes() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let nodes = nodes(5);
         let outliers = OutlierConfig { consecutive_failures: 0, ..OutlierConfig::default() };
         let balanced = balanced(&nodes, BalanceConfig { outliers, ..policy(Policy::RoundRobin) });
@@ -266,7 +267,7 @@ fn peer_that_fails_every_third_call_is_found_by_its_share_of_successes() {
 
 #[test]
 fn slow_peer_is_ejected_from_a_round_robin_if_that_is_asked_for() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let nodes = nodes(5);
         let outliers = OutlierConfig { latency_factor: 5.0, ..OutlierConfig::default() };
         let balanced = balanced(&nodes, BalanceConfig { outliers, ..policy(Policy::RoundRobin) });
@@ -286,7 +287,7 @@ fn slow_peer_is_ejected_from_a_round_robin_if_that_is_asked_for() {
 
 #[test]
 fn when_all_fail_no_more_than_the_allowed_share_is_put_aside() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let nodes = nodes(5);
         let balanced = balanced(&nodes, BalanceConfig::default());
         let callers = load(balanced.clone(), 20);
@@ -303,7 +304,7 @@ fn when_all_fail_no_more_than_the_allowed_share_is_put_aside() {
 
 #[test]
 fn peer_that_was_away_for_a_moment_is_not_ejected_for_it() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let nodes = nodes(3);
         let balanced = balanced(&nodes, BalanceConfig::default());
         let until = time::now() + SECOND * 10;
@@ -329,7 +330,7 @@ fn peer_that_was_away_for_a_moment_is_not_ejected_for_it() {
 
 #[test]
 fn peers_are_added_with_a_slow_start_and_removed_while_calls_go_on() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let nodes = nodes(4);
         let balanced = balanced(&nodes[..3], policy(Policy::RoundRobin));
         let callers = load(balanced.clone(), 20);
@@ -353,7 +354,7 @@ fn peers_are_added_with_a_slow_start_and_removed_while_calls_go_on() {
 
 #[test]
 fn failures_of_a_peer_are_not_those_of_its_successor() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let nodes = nodes(3);
         let balanced = balanced(&nodes, BalanceConfig::default());
         let load = || Load::new(Arc::clone(&balanced.list()[0]), time::now());
@@ -368,7 +369,7 @@ fn failures_of_a_peer_are_not_those_of_its_successor() {
 
 #[test]
 fn balancer_without_peers_says_so() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let balanced = balanced(&[], BalanceConfig::default());
         let error = balanced.unary(request("x", SECOND)).unwrap_err();
         assert!(matches!(error, CallError::NotSent { reason: NotSent::NoPeers, .. }), "{error}");
@@ -379,7 +380,7 @@ fn balancer_without_peers_says_so() {
 #[test]
 fn attempts_of_one_call_go_to_different_peers() {
     for seed in 0..20 {
-        Sim::new(seed).run(|| {
+        simulation(seed).run(|| {
             let nodes = nodes(3);
             nodes.iter().for_each(|node| node.fails(100));
             let balanced = balanced(&nodes, policy(Policy::LeastLoaded));
@@ -394,7 +395,7 @@ fn attempts_of_one_call_go_to_different_peers() {
 #[test]
 fn second_attempt_of_a_slow_call_goes_elsewhere_and_the_slow_peer_is_remembered() {
     for seed in 0..20 {
-        Sim::new(seed).run(|| {
+        simulation(seed).run(|| {
             let nodes = nodes(2);
             nodes[0].takes(millis(500));
             let balanced = balanced(&nodes, policy(Policy::PeakEwma));
@@ -421,7 +422,7 @@ fn second_attempt_of_a_slow_call_goes_elsewhere_and_the_slow_peer_is_remembered(
 
 #[test]
 fn peer_that_refuses_fast_does_not_look_fast() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let nodes = nodes(5);
         let balanced = balanced(&nodes, policy(Policy::PeakEwma));
         let callers = load(balanced, 20);
@@ -435,7 +436,7 @@ fn peer_that_refuses_fast_does_not_look_fast() {
 
 #[test]
 fn peer_of_which_nothing_is_known_gets_one_call_at_a_time() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let balanced = balanced(&nodes(2), policy(Policy::PeakEwma));
         let callers = load(balanced.clone(), 20);
         time::sleep(millis(100));
@@ -450,7 +451,7 @@ fn peer_of_which_nothing_is_known_gets_one_call_at_a_time() {
 #[test]
 fn same_seed_makes_the_same_choices_and_another_seed_others() {
     let choices = |seed| {
-        Sim::new(1).run(|| {
+        simulation(1).run(|| {
             let nodes = nodes(5);
             let config = BalanceConfig { seed: Some(seed), ..policy(Policy::LeastLoaded) };
             let balanced = balanced(&nodes, config);
@@ -467,7 +468,7 @@ fn same_seed_makes_the_same_choices_and_another_seed_others() {
 
 #[test]
 fn peer_that_hangs_is_put_aside_by_the_deadlines_of_its_calls() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let nodes = nodes(4);
         let config = BalanceConfig { policy: Policy::RoundRobin, ..BalanceConfig::default() };
         let balanced = balanced(&nodes, config);
@@ -483,7 +484,8 @@ fn peer_that_hangs_is_put_aside_by_the_deadlines_of_its_calls() {
 
 #[test]
 fn all_policies_together_run_the_same_way_from_the_same_seed_and_leave_nothing_behind() {
-    Explorer::new(0..few_or_all(1, 6)).check_determinism().check(|| {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    unsafe { Explorer::with_seeds(0..few_or_all(1, 6)) }.check_determinism().check(|| {
         let nodes = nodes(4);
         let balanced = balanced(&nodes, BalanceConfig::default());
         let delay = HedgeDelay::Observed { quantile: 0.9, floor: Duration::ZERO };

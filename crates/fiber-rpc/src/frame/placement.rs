@@ -58,7 +58,7 @@ mod tests {
         let placement = |start: usize| (padding(0, &page[start..]), gap_before_payload(&page[start..]));
         let is_uniform = || (0..PAGE).all(|start| placement(start) == placement(0));
         assert!(!is_uniform());
-        assert!(fiber_runtime::sim::Sim::new(1).run(is_uniform));
+        assert!(crate::testing::simulation(1).run(is_uniform));
     }
 
     #[test]

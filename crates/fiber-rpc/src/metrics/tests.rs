@@ -90,7 +90,7 @@ fn prometheus_text_has_every_family_once_and_every_sample_in_its_family() {
 #[test]
 fn latency_runs_from_begin_to_end() {
     let metrics = CallMetrics::new();
-    fiber_runtime::sim::Sim::new(1).run(|| {
+    crate::testing::simulation(1).run(|| {
         let call = metrics.begin("s", "m", 0, now());
         time::sleep(Duration::from_secs(1));
         call.end(Outcome::OK, 0);

@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn each_cause_is_logged_once_in_ten_seconds() {
-        fiber_runtime::sim::Sim::new(1).run(|| {
+        crate::testing::simulation(1).run(|| {
             let warnings = Warnings::default();
             let mut lines = [0, 0];
             for round in 0..250 {

@@ -46,7 +46,7 @@ fn large_and_small_calls_share_one_connection_of_a_pool() {
 
 #[test]
 fn channel_goes_through_the_states_that_the_manual_shows() {
-    fiber_runtime::sim::Sim::new(1).run(|| {
+    crate::support::simulation(1).run(|| {
         let output = pool_health::watch_a_channel().unwrap().join("\n");
         let manual = include_str!("../../docs/rpc.md");
         assert!(manual.contains(&format!("calls: 1\n{output}\n```")), "{output}");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::*;
+use crate::support::{simulation, *};
 use bytes::Bytes;
 use fiber_rpc::frame::{HeaderRef, Kind};
 use fiber_rpc::tls::Plaintext;
@@ -14,7 +14,7 @@ use fiber_rpc::{
     Outgoing, Request, Server, ServerHandle, Service, ShutdownReport, Status, Target,
 };
 use fiber_runtime::net::TcpListener;
-use fiber_runtime::sim::{Host, Sim, network};
+use fiber_runtime::sim::{Host, network};
 use fiber_runtime::{JoinHandle, scope, spawn, time};
 
 const CLEAN: ShutdownReport = ShutdownReport { abandoned_calls: 0, cut_connections: 0 };
@@ -119,7 +119,7 @@ fn new_calls_go_to_the_second_address_while_a_stream_ends_at_the_first() {
 #[test]
 fn calls_of_each_kind_that_race_with_the_go_away_are_executed_once() {
     for seed in 0..20 {
-        Sim::new(seed).run(|| {
+        simulation(seed).run(|| {
             let echo = Echo::default();
             let (old, _new, channel) = echo.two_servers();
             let channel = &channel;
@@ -146,7 +146,7 @@ fn calls_of_each_kind_that_race_with_the_go_away_are_executed_once() {
 fn stream_that_races_with_the_go_away_delivers_each_message_once_and_in_order() {
     // The second size fills the window before the refusal arrives.
     for (seed, size) in (0..10).zip([10, 100_000].into_iter().cycle()) {
-        Sim::new(seed).run(|| {
+        simulation(seed).run(|| {
             let (old, new, channel) = Echo::default().two_servers();
             let stopping = stop(&old);
             let ClientStream { sender, mut receiver } = open(&channel);

@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
-use crate::support::*;
+use crate::support::{simulation, *};
 use bytes::Bytes;
 use fiber_rpc::tls::Plaintext;
 use fiber_rpc::{Channel, ChannelConfig, Pool, PoolConfig, Server, Target};
-use fiber_runtime::sim::{Host, Sim, network};
+use fiber_runtime::sim::{Explorer, Host, network};
 use fiber_runtime::{random, time};
 use moon_testkit::effort::few_or_all;
 
@@ -83,21 +83,23 @@ fn calls_under_faults() -> usize {
 }
 
 fn trace(seed: u64) -> u64 {
-    let sim = Sim::new(seed).hooks(false);
+    let sim = simulation(seed).hooks(false);
     sim.run(calls_under_faults);
     sim.trace_hash()
 }
 
 #[test]
 fn calls_succeed_again_after_every_fault() {
-    fiber_runtime::sim::explore(seeds(), || assert!(calls_under_faults() > 0, "no fault has hit a call"));
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let explorer = unsafe { Explorer::with_seeds(0..seeds()) };
+    explorer.check(|| assert!(calls_under_faults() > 0, "no fault has hit a call"));
 }
 
 #[test]
 fn slow_link_carries_more_than_fits_between_pings() {
     // One frame, a message in parts, and many messages without an answer.
     for (count, bytes) in [(1, 1 << 20), (1, 2 << 20), (2000, 500)] {
-        Sim::new(1).hooks(false).run(move || {
+        simulation(1).hooks(false).run(move || {
             network::set_latency(millis(20)..=millis(20));
             network::set_buffer_bytes(4096);
             start_server(&Host::new("server"));
@@ -124,7 +126,7 @@ fn slow_link_carries_more_than_fits_between_pings() {
 #[test]
 fn progress_is_reported_while_messages_queue_on_a_narrow_link_and_not_for_each_cut_message() {
     for is_narrow in [false, true] {
-        Sim::new(1).hooks(false).run(move || {
+        simulation(1).hooks(false).run(move || {
             network::set_splits(true);
             let (server, client) = (Host::new("server"), Host::new("client"));
             start_server(&server);

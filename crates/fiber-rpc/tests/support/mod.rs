@@ -19,6 +19,7 @@ use fiber_rpc::{
     Status,
 };
 use fiber_runtime::net::{TcpListener, TcpSocket, TcpStream};
+use fiber_runtime::sim::Sim;
 use fiber_runtime::{JoinHandle, Runtime, time};
 
 /// Starts a runtime.
@@ -36,7 +37,13 @@ pub fn run<T: Send + 'static>(workers: usize, body: impl FnOnce() -> T + Send + 
 /// Runs `body` on virtual time and simulated sockets. Only such a test may limit a duration, or
 /// expect a step to happen before a short sleep or timeout ends.
 pub fn simulate<T>(body: impl FnOnce() -> T) -> T {
-    fiber_runtime::sim::Sim::new(1).run(body)
+    simulation(1).run(body)
+}
+
+/// Returns the simulation of `seed`.
+pub fn simulation(seed: u64) -> Sim {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    unsafe { Sim::with_seed(seed) }
 }
 
 /// A deadline that a successful test never reaches.

@@ -11,17 +11,6 @@ use crate::engine::scheduler::simulated::journal::Journal;
 /// How often a long search says that it is alive.
 const PROGRESS: Duration = Duration::from_secs(10);
 
-/// Works as [`Explorer::check`] for the seeds `0..seeds`. The program promises the condition of
-/// [`Sim::with_seed`] by the feature `unsafe-sim`.
-///
-/// # Panics
-/// Panics as [`Explorer::check`] does.
-#[cfg(feature = "unsafe-sim")]
-#[track_caller]
-pub fn explore(seeds: u64, body: impl Fn()) -> Explored {
-    Explorer::new(0..seeds).check(body)
-}
-
 /// Runs a closure in a [`Sim`] for each of many seeds, each time with another order of everything
 /// that may happen in another order: which ready fiber runs, which of equal deadlines comes first,
 /// which of several waiters is woken first.
@@ -70,14 +59,6 @@ impl Explorer {
     /// [`Sim`] that it passes to [`configure`](Explorer::configure).
     pub unsafe fn with_seeds(seeds: Range<u64>) -> Self {
         Explorer { seeds, time_budget: None, progress: PROGRESS, twice: false, configure: |sim| sim }
-    }
-
-    /// Works as [`Explorer::with_seeds`]. The program promises its condition by the feature
-    /// `unsafe-sim`.
-    #[cfg(feature = "unsafe-sim")]
-    pub fn new(seeds: Range<u64>) -> Self {
-        // SAFETY: a crate that enables the feature promises the condition for every simulation.
-        unsafe { Explorer::with_seeds(seeds) }
     }
 
     /// Applies settings to the [`Sim`] of each seed: `.configure(|sim| sim.step_limit(1000))`.

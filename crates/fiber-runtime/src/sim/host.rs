@@ -24,7 +24,8 @@ use crate::engine::scheduler::worker::Worker;
 /// use fiber_runtime::net::{TcpListener, TcpStream};
 /// use fiber_runtime::sim::{Host, Sim};
 ///
-/// Sim::new(7).run(|| {
+/// // SAFETY: no fiber waits while it uses a thread-local.
+/// unsafe { Sim::with_seed(7) }.run(|| {
 ///     let server = Host::new("server");
 ///     server.spawn(|| TcpListener::bind("0.0.0.0:80")?.accept()?.0.write_all(b"hello")).detach();
 ///     let client = Host::new("client").spawn(|| read_to_string(TcpStream::connect("server:80")?));

@@ -48,8 +48,6 @@ pub mod network;
 #[cfg(feature = "sim")]
 mod run;
 
-#[cfg(feature = "unsafe-sim")]
-pub use explore::explore;
 #[cfg(feature = "sim")]
 pub use explore::{Explored, Explorer, Failure};
 #[cfg(feature = "sim")]

@@ -7,7 +7,8 @@
 //! use fiber_runtime::net::TcpStream;
 //! use fiber_runtime::sim::{Host, Sim, network};
 //!
-//! Sim::new(1).run(|| {
+//! // SAFETY: no fiber waits while it uses a thread-local.
+//! unsafe { Sim::with_seed(1) }.run(|| {
 //!     let client = Host::new("client");
 //!     let server = Host::new("server");
 //!     let connect = || TcpStream::connect("server:80").unwrap_err().kind();

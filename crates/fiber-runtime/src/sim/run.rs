@@ -63,13 +63,6 @@ impl Sim {
         }
     }
 
-    /// Works as [`Sim::with_seed`]. The program promises its condition by the feature `unsafe-sim`.
-    #[cfg(feature = "unsafe-sim")]
-    pub fn new(seed: u64) -> Self {
-        // SAFETY: a crate that enables the feature promises the condition for every simulation.
-        unsafe { Sim::with_seed(seed) }
-    }
-
     /// Sets the bytes of each fiber's stack, as [`Builder::stack_size`](crate::Builder::stack_size)
     /// does for a runtime.
     #[must_use]

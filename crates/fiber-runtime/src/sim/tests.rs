@@ -30,7 +30,7 @@ fn workload() -> Vec<u64> {
 #[test]
 fn the_same_seed_gives_the_same_run() {
     for seed in 0..20 {
-        let (first, second) = (Sim::new(seed), Sim::new(seed));
+        let (first, second) = (crate::testing::simulation(seed), crate::testing::simulation(seed));
         assert_eq!(first.run(workload), second.run(workload));
         assert_eq!(first.trace_hash(), second.trace_hash());
         assert_eq!(first.steps(), second.steps());
@@ -40,14 +40,14 @@ fn the_same_seed_gives_the_same_run() {
 #[test]
 fn different_seeds_give_different_runs() {
     let runs: std::collections::HashSet<Vec<u64>> =
-        (0..20).map(|seed| Sim::new(seed).run(workload)).collect();
+        (0..20).map(|seed| crate::testing::simulation(seed).run(workload)).collect();
     assert!(runs.len() > 15, "{} different runs of 20", runs.len());
 }
 
 #[test]
 fn the_schedule_alone_differs_between_seeds() {
     let run = |seed| {
-        Sim::new(seed).run(|| {
+        crate::testing::simulation(seed).run(|| {
             let order = Arc::new(crate::sync::Spin::new(Vec::new()));
             let handles: Vec<_> = (0..6)
                 .map(|n| {
@@ -70,7 +70,7 @@ fn the_schedule_alone_differs_between_seeds() {
 fn a_sleep_of_days_is_instant() {
     let began = Instant::now();
     let days = Duration::from_secs(30 * 86_400);
-    let slept = Sim::new(1).run(|| {
+    let slept = crate::testing::simulation(1).run(|| {
         let began = time::now();
         time::sleep(days);
         time::now() - began
@@ -82,7 +82,7 @@ fn a_sleep_of_days_is_instant() {
 #[test]
 fn a_deadlock_panics_and_names_the_fibers() {
     let panic = std::panic::catch_unwind(|| {
-        Sim::new(3).run(|| {
+        crate::testing::simulation(3).run(|| {
             let stuck = crate::FiberBuilder::new().name("stuck").spawn(park);
             stuck.join().unwrap();
         });
@@ -102,7 +102,7 @@ fn leftover_fibers_end_with_the_run() {
             self.0.fetch_add(1, Ordering::SeqCst);
         }
     }
-    Sim::new(5).run(|| {
+    crate::testing::simulation(5).run(|| {
         for n in 0..10 {
             let count = Count(dropped.clone());
             spawn(move || {
@@ -119,7 +119,7 @@ fn leftover_fibers_end_with_the_run() {
 #[test]
 fn a_panic_of_a_detached_fiber_fails_the_run() {
     let panic = std::panic::catch_unwind(|| {
-        Sim::new(3).run(|| {
+        crate::testing::simulation(3).run(|| {
             spawn(|| panic!("unseen")).detach();
             time::sleep(Duration::from_secs(10));
         });
@@ -129,14 +129,14 @@ fn a_panic_of_a_detached_fiber_fails_the_run() {
 
 #[test]
 fn the_first_fibers_panic_is_the_runs() {
-    let panic = std::panic::catch_unwind(|| Sim::new(3).run(|| panic!("main")));
+    let panic = std::panic::catch_unwind(|| crate::testing::simulation(3).run(|| panic!("main")));
     assert_eq!(*panic.unwrap_err().downcast::<&str>().unwrap(), "main");
 }
 
 #[test]
 fn a_cancelled_group_has_ended_when_cancel_returns() {
     for seed in 0..200 {
-        Sim::new(seed).run(|| {
+        crate::testing::simulation(seed).run(|| {
             let group = Group::new("node");
             let after = Arc::new(AtomicBool::new(false));
             let ended = Arc::new(AtomicUsize::new(0));
@@ -187,7 +187,7 @@ fn a_cancelled_group_has_ended_when_cancel_returns() {
 
 #[test]
 fn a_member_that_cancels_its_group_ends_there() {
-    Sim::new(9).run(|| {
+    crate::testing::simulation(9).run(|| {
         let group = Group::new("node");
         let own = group.clone();
         let sibling = group.spawn(park);
@@ -203,13 +203,15 @@ fn a_member_that_cancels_its_group_ends_there() {
 
 #[test]
 fn thousands_of_simulations_run_in_one_process() {
-    let total: u64 = (0..3000).map(|seed| Sim::new(seed).run(|| spawn(random_u64).join().unwrap() % 2)).sum();
+    let total: u64 = (0..3000)
+        .map(|seed| crate::testing::simulation(seed).run(|| spawn(random_u64).join().unwrap() % 2))
+        .sum();
     assert!((1000..2000).contains(&total), "{total}");
 }
 
 #[test]
 fn sleepers_wake_in_the_order_of_their_deadlines() {
-    let order = Sim::new(4).run(|| {
+    let order = crate::testing::simulation(4).run(|| {
         let order = Arc::new(crate::sync::Spin::new(Vec::new()));
         let handles: Vec<_> = [50u64, 10, 40, 20, 30]
             .into_iter()
@@ -231,7 +233,7 @@ fn sleepers_wake_in_the_order_of_their_deadlines() {
 
 #[test]
 fn descriptors_are_refused() {
-    let error = Sim::new(1)
+    let error = crate::testing::simulation(1)
         .run(|| crate::engine::reactor::wait(0, crate::engine::reactor::Interest::Read, None).unwrap_err());
     assert_eq!(error.kind(), std::io::ErrorKind::Unsupported);
 }
@@ -239,6 +241,6 @@ fn descriptors_are_refused() {
 #[test]
 fn is_simulated_only_inside() {
     assert!(!is_simulated());
-    assert!(Sim::new(1).run(is_simulated));
+    assert!(crate::testing::simulation(1).run(is_simulated));
     assert!(!is_simulated());
 }

@@ -17,7 +17,7 @@ use crate::spin::Spin;
 /// use fiber_runtime::{JoinSet, time};
 /// # use std::time::Duration;
 ///
-/// # fiber_runtime::sim::Sim::new(1).run(|| {
+/// # unsafe { fiber_runtime::sim::Sim::with_seed(1) }.run(|| {
 /// let mut set = JoinSet::new();
 /// for millis in [30, 1] {
 ///     set.spawn(move || { time::sleep(Duration::from_millis(millis)); millis });

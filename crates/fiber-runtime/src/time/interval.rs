@@ -14,7 +14,7 @@ use super::{now, sleep_until};
 /// use fiber_runtime::time;
 /// use std::time::Duration;
 ///
-/// # fiber_runtime::sim::Sim::new(1).run(|| {
+/// # unsafe { fiber_runtime::sim::Sim::with_seed(1) }.run(|| {
 /// let mut ticks = time::interval(Duration::from_millis(2));
 /// let first = ticks.tick(); // At once.
 /// assert_eq!(ticks.tick() - first, Duration::from_millis(2));

@@ -40,7 +40,7 @@ fn recent_repeats_the_last_reading_until_the_fiber_is_suspended() {
 
 #[test]
 fn a_thousand_sleepers_of_one_worker_sleep_together() {
-    let took = crate::sim::Sim::new(1).run(|| {
+    let took = crate::testing::simulation(1).run(|| {
         let began = now();
         let sleepers: Vec<_> = (0..1000).map(|_| spawn(|| sleep(Duration::from_millis(50)))).collect();
         for sleeper in sleepers {
@@ -53,7 +53,7 @@ fn a_thousand_sleepers_of_one_worker_sleep_together() {
 
 #[test]
 fn an_interval_keeps_its_times_and_skips_what_was_missed() {
-    let ticks = crate::sim::Sim::new(1).run(|| {
+    let ticks = crate::testing::simulation(1).run(|| {
         let began = now();
         let mut interval = interval_at(began + Duration::from_secs(1), Duration::from_secs(10));
         let since = |tick: Instant| (tick - began).as_secs();
@@ -69,7 +69,7 @@ fn an_interval_keeps_its_times_and_skips_what_was_missed() {
 
 #[test]
 fn an_interval_in_a_select_ticks_only_when_it_is_chosen() {
-    let outcome = crate::sim::Sim::new(1).run(|| {
+    let outcome = crate::testing::simulation(1).run(|| {
         let (jobs, queue) = crate::sync::channel::bounded(4);
         let mut interval = interval(Duration::from_secs(1));
         let first = interval.tick();
@@ -117,7 +117,7 @@ fn deadlines_in_the_past_yield_and_return() {
 
 #[test]
 fn a_timer_that_was_cancelled_does_not_wake_its_fiber_later() {
-    crate::sim::Sim::new(1).run(|| {
+    crate::testing::simulation(1).run(|| {
         let waiter = spawn(|| {
             let first = park_until(Some(now() + Duration::from_millis(2)));
             let began = now();

@@ -15,11 +15,13 @@ pub(crate) mod storm;
 
 use std::cell::Cell;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use fiber_runtime::sim::{Explored, Explorer, Sim};
 use fiber_runtime::{Handle, Runtime, offload, spawn, spawn_local, spawn_on, yield_now};
 
 /// Far longer than anything here takes: a test that reaches it has hung.
@@ -29,6 +31,24 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) fn start(builder: fiber_runtime::Builder) -> std::io::Result<Runtime> {
     // SAFETY: no fiber of these tests waits while it uses a thread-local.
     unsafe { builder.start() }
+}
+
+/// Returns the simulation of `seed`.
+pub(crate) fn simulation(seed: u64) -> Sim {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    unsafe { Sim::with_seed(seed) }
+}
+
+/// Returns a search through `seeds`.
+pub(crate) fn explorer(seeds: Range<u64>) -> Explorer {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    unsafe { Explorer::with_seeds(seeds) }
+}
+
+/// Runs `body` under the first `seeds` seeds, and panics at a failure.
+#[track_caller]
+pub(crate) fn explore(seeds: u64, body: impl Fn()) -> Explored {
+    explorer(0..seeds).check(body)
 }
 
 pub(crate) fn runtime(workers: usize) -> Runtime {

@@ -10,7 +10,7 @@ const SEEDS: u64 = 300;
 /// says the seed.
 pub(crate) fn under_many_schedules(body: impl Fn() + Copy + 'static) {
     for seed in 0..SEEDS {
-        let simulation = sim::Sim::new(seed);
+        let simulation = crate::common::simulation(seed);
         let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| simulation.run(body)));
         if let Err(payload) = outcome {
             eprintln!("seed {seed} failed");

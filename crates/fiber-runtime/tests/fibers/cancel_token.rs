@@ -5,10 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::common::{in_millis, on_fibers, runtime, wait_for};
-use fiber_runtime::{
-    CancelToken, Cancelled, FiberBuilder, JoinError, park, select, sim::Sim, spawn, time, yield_now,
-};
+use crate::common::{in_millis, on_fibers, runtime, simulation, wait_for};
+use fiber_runtime::{CancelToken, Cancelled, FiberBuilder, JoinError, park, select, spawn, time, yield_now};
 
 #[test]
 fn bound_fibers_are_cancelled_and_others_are_not() {
@@ -137,7 +135,7 @@ fn a_fiber_may_cancel_its_own_token() {
 #[test]
 fn under_every_schedule_no_fiber_misses_the_cancellation() {
     for seed in 0..200 {
-        Sim::new(seed).run(|| {
+        simulation(seed).run(|| {
             let token = CancelToken::new();
             let fibers: Vec<_> = (0..6)
                 .map(|n| {

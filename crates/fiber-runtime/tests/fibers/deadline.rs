@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::common::simulation;
 use crate::common::waits::for_each_endless_wait;
 use crate::common::{in_millis, on_fibers};
 use fiber_runtime::net::{TcpListener, TcpStream, UnixStream};
 use fiber_runtime::sync::{Semaphore, channel};
 use fiber_runtime::{
-    Elapsed, JoinError, Wake, current_deadline, park, park_until, shielded, sim::Sim, spawn, spawn_local,
-    time, with_deadline, with_timeout, yield_now,
+    Elapsed, JoinError, Wake, current_deadline, park, park_until, shielded, spawn, spawn_local, time,
+    with_deadline, with_timeout, yield_now,
 };
 
 const SHORT: Duration = Duration::from_millis(5);
@@ -260,7 +261,7 @@ fn plain_threads_have_deadlines_too() {
 
 #[test]
 fn in_a_simulation_deadlines_are_of_its_clock() {
-    let elapsed = Sim::new(1).run(|| {
+    let elapsed = simulation(1).run(|| {
         let began = time::now();
         assert_eq!(with_timeout(LONG, park), Err(Elapsed));
         time::now() - began

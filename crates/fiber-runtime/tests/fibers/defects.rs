@@ -456,7 +456,7 @@ fn long_timers_do_not_overflow() {
     sleeper.cancel();
     assert!(sleeper.join().is_err());
     // The long sleep of a simulation does end.
-    let slept = fiber_runtime::sim::Sim::new(1).run(|| {
+    let slept = crate::common::simulation(1).run(|| {
         let start = time::now();
         time::sleep(MONTH);
         time::now() - start

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use fiber_runtime::sim::{Explorer, Sim, explore, preemption_point, random_u64};
+use crate::common::{explore, explorer, simulation};
+use fiber_runtime::sim::{preemption_point, random_u64};
 use fiber_runtime::sync::{Condvar, Mutex, channel};
 use fiber_runtime::{JoinHandle, park, spawn, spawn_local, time, yield_now};
 
@@ -87,19 +88,19 @@ fn planted_bugs_are_found_and_their_seeds_bring_them_back() {
         ("missed notification", missed_notification, "deadlock"),
     ];
     for (name, body, message) in bugs {
-        let failure = Explorer::new(0..500).run(body).unwrap_err();
+        let failure = explorer(0..500).run(body).unwrap_err();
         assert!(failure.message.contains(message), "{name}: {failure}");
         assert!(failure.reproducible, "{name}: {failure}");
         assert_eq!(failure.runs_before, failure.seed);
         for _ in 0..3 {
-            let sim = Sim::new(failure.seed);
+            let sim = simulation(failure.seed);
             let panic = catch_unwind(AssertUnwindSafe(|| sim.run(body))).unwrap_err();
             let text = panic.downcast_ref::<String>().unwrap();
             assert_eq!(*text, failure.message, "{name}");
             assert_eq!(sim.steps(), failure.steps, "{name}");
         }
         // Other seeds pass, so finding the bug takes a search.
-        assert!((0..100).any(|seed| catch_unwind(|| Sim::new(seed).run(body)).is_ok()), "{name}");
+        assert!((0..100).any(|seed| catch_unwind(|| simulation(seed).run(body)).is_ok()), "{name}");
     }
 }
 
@@ -110,13 +111,13 @@ fn a_failure_says_how_to_run_the_seed_alone() {
     assert!(text.contains("unlucky"), "{text}");
     assert!(text.contains("cargo test explore::a_failure_says_how_to_run_the_seed_alone"), "{text}");
     let seed: u64 = text.split("MOON_SEED=").nth(1).unwrap().split(' ').next().unwrap().parse().unwrap();
-    assert!(catch_unwind(|| Sim::new(seed).run(|| assert_ne!(random_u64() % 4, 0))).is_err());
+    assert!(catch_unwind(|| simulation(seed).run(|| assert_ne!(random_u64() % 4, 0))).is_err());
 }
 
 #[test]
 fn sound_code_is_explored_to_the_end() {
     let runs = Cell::new(0);
-    let explored = Explorer::new(7..57)
+    let explored = explorer(7..57)
         .run(|| {
             runs.set(runs.get() + 1);
             spawn(yield_now).join().unwrap();
@@ -129,16 +130,16 @@ fn sound_code_is_explored_to_the_end() {
 #[test]
 fn a_time_budget_ends_the_search() {
     let began = Instant::now();
-    let explored = Explorer::new(0..u64::MAX).time_budget(Duration::from_millis(30)).run(yield_now).unwrap();
+    let explored = explorer(0..u64::MAX).time_budget(Duration::from_millis(30)).run(yield_now).unwrap();
     assert!(explored.runs > 0);
     assert!(began.elapsed() < Duration::from_secs(20));
-    let none = Explorer::new(0..10).time_budget(Duration::ZERO).run(|| unreachable!("no time for it"));
+    let none = explorer(0..10).time_budget(Duration::ZERO).run(|| unreachable!("no time for it"));
     assert_eq!(none.unwrap().runs, 0);
 }
 
 #[test]
 fn a_panic_of_a_detached_fiber_is_a_failure() {
-    let failure = Explorer::new(0..1).run(|| {
+    let failure = explorer(0..1).run(|| {
         spawn(|| panic!("no fiber joins me")).detach();
         time::sleep(Duration::from_millis(1));
     });
@@ -152,12 +153,12 @@ fn what_the_seed_does_not_decide_is_noticed() {
         visits.set(visits.get() + 1);
         (0..visits.get()).for_each(|_| yield_now());
     };
-    assert!(Explorer::new(0..3).run(unsteady).is_ok(), "one run each shows nothing");
-    let failure = Explorer::new(0..3).check_determinism().run(unsteady).unwrap_err();
+    assert!(explorer(0..3).run(unsteady).is_ok(), "one run each shows nothing");
+    let failure = explorer(0..3).check_determinism().run(unsteady).unwrap_err();
     assert!(!failure.reproducible && failure.message.contains("differ"), "{failure}");
     // A failure that does not happen again is reported as not reproducible.
     visits.set(0);
-    let failure = Explorer::new(0..3)
+    let failure = explorer(0..3)
         .run(|| {
             visits.set(visits.get() + 1);
             assert_ne!(visits.get(), 2);
@@ -176,7 +177,7 @@ fn orders(
     let mut seen = HashSet::new();
     for seed in 0..seeds {
         let run = || {
-            let sim = Sim::new(seed);
+            let sim = simulation(seed);
             let order = sim.run(|| {
                 let order = Rc::new(RefCell::new(Vec::new()));
                 join_all(start(&order));

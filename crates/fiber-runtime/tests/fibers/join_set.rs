@@ -4,14 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::common::{in_millis, on_fibers, runtime, wait_for};
-use fiber_runtime::{
-    Elapsed, FiberBuilder, JoinError, JoinSet, park, sim::Sim, time, with_timeout, yield_now,
-};
+use crate::common::{in_millis, on_fibers, runtime, simulation, wait_for};
+use fiber_runtime::{Elapsed, FiberBuilder, JoinError, JoinSet, park, time, with_timeout, yield_now};
 
 #[test]
 fn results_come_in_the_order_in_which_fibers_end() {
-    let order = Sim::new(1).run(|| {
+    let order = simulation(1).run(|| {
         let mut set = JoinSet::new();
         for n in [3u64, 1, 2] {
             set.spawn(move || {

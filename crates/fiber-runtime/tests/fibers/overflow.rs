@@ -6,7 +6,7 @@ use std::process::Output;
 
 use crate::common::child::{child, is_child};
 use crate::common::start;
-use fiber_runtime::{FiberBuilder, Runtime, sim, spawn, yield_now};
+use fiber_runtime::{FiberBuilder, Runtime, spawn, yield_now};
 
 /// Runs the calling test again, alone in a process.
 fn run_child() -> Output {
@@ -106,7 +106,7 @@ fn the_callers_worker_reports_too() {
 #[test]
 fn a_simulation_reports_too() {
     if is_child() {
-        let sum = sim::Sim::new(1).run(|| recurse(0));
+        let sum = crate::common::simulation(1).run(|| recurse(0));
         unreachable!("the overflow gave {sum}");
     }
     let (message, signal) = end_of_child();

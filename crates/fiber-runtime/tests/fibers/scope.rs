@@ -299,7 +299,7 @@ fn a_scope_outside_a_fiber_panics_and_says_where_to_go() {
 #[test]
 fn under_every_schedule_and_cancellation_nothing_outlives_the_scope() {
     for seed in 0..300 {
-        sim::Sim::new(seed).run(|| {
+        crate::common::simulation(seed).run(|| {
             let parent = spawn_local(|| {
                 let alive = Cell::new(0);
                 struct Alive<'a>(&'a Cell<i32>);

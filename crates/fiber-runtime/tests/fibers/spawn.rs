@@ -139,7 +139,7 @@ fn block_on_inside_a_fiber_parks_that_fiber() {
 #[test]
 fn block_on_of_a_real_runtime_in_a_simulation_is_refused() {
     let runtime = runtime(1);
-    let message = sim::Sim::new(1).run(|| panic_of(|| runtime.block_on(|| ())));
+    let message = crate::common::simulation(1).run(|| panic_of(|| runtime.block_on(|| ())));
     assert!(message.contains("in a simulation"), "{message}");
 }
 

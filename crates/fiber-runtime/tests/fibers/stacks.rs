@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fiber_runtime::net::{Acceptor, TcpListener, TcpStream};
-use fiber_runtime::sim::Sim;
 use fiber_runtime::sync::Barrier;
 use fiber_runtime::{FiberBuilder, JoinHandle, park, spawn, stacks};
 
 use crate::common::child::{alone, child, is_child};
+use crate::common::simulation;
 use crate::common::{in_millis, older_kernel, on_fibers, runtime, wait_for};
 
 const DEFAULT: usize = 1 << 20;
@@ -69,7 +69,7 @@ impl Crowd {
 fn the_default_stack_has_a_mebibyte_in_runtimes_and_simulations() {
     let deep = || spawn(|| descend(DEFAULT - (16 << 10))).join().is_ok();
     assert!(on_fibers(1, deep));
-    assert!(Sim::new(0).run(deep));
+    assert!(simulation(0).run(deep));
 }
 
 #[test]

@@ -10,8 +10,7 @@ use std::time::{Duration, SystemTime};
 use libc::{EBUSY, EDEADLK, EINVAL, EPERM, ETIMEDOUT, c_int, timespec};
 use libc::{PTHREAD_MUTEX_ERRORCHECK, PTHREAD_MUTEX_NORMAL, PTHREAD_MUTEX_RECURSIVE};
 
-use crate::common::{on_fibers, wait_for};
-use fiber_runtime::sim::{self, Sim};
+use crate::common::{on_fibers, simulation, wait_for};
 use fiber_runtime::{JoinHandle, in_fiber, spawn, spawn_on, time, yield_now};
 
 const MILLI: Duration = Duration::from_millis(1);
@@ -393,7 +392,7 @@ fn a_simulation_hands_a_mutex_on_by_its_seed() {
             mutex.unlock();
             place
         };
-        Sim::new(seed).run(|| join((0..5).map(|_| spawn(add))))
+        simulation(seed).run(|| join((0..5).map(|_| spawn(add))))
     };
     for (seed, kind) in (0..30).zip(TYPES.into_iter().cycle()) {
         let mut places = order(seed, kind);
@@ -405,7 +404,7 @@ fn a_simulation_hands_a_mutex_on_by_its_seed() {
 
 #[test]
 fn a_simulation_reports_a_deadlock_of_mutexes() {
-    let failure = sim::Explorer::new(0..1).run(|| {
+    let failure = crate::common::explorer(0..1).run(|| {
         let mutex = mutex(PTHREAD_MUTEX_RECURSIVE);
         mutex.lock();
         in_another_fiber(move || mutex.lock());

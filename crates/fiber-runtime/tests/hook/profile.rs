@@ -5,10 +5,9 @@ use std::io::{ErrorKind, Write};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use fiber_runtime::sim::Sim;
 use fiber_runtime::{Runtime, hook};
 
-use crate::common::{exact, start, wait_for};
+use crate::common::{exact, simulation, start, wait_for};
 use crate::epoll::Epoll;
 
 /// Runs `body` in a stripped copy of this program, and returns its standard error there.
@@ -48,7 +47,7 @@ fn a_stripped_program_is_refused_unless_it_accepts_that_or_has_no_hooks() {
 fn simulations_warn_a_stripped_program_once() {
     let errors = stripped("simulations_warn_a_stripped_program_once", || {
         for seed in 0..2 {
-            assert_eq!(Sim::new(seed).run(|| 7), 7);
+            assert_eq!(simulation(seed).run(|| 7), 7);
         }
     });
     if let Some(errors) = errors {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::common::on_fibers;
 use fiber_runtime::sync::oneshot;
-use fiber_runtime::{hook, sim, spawn_local, time, with_timeout, yield_now};
+use fiber_runtime::{hook, spawn_local, time, with_timeout, yield_now};
 
 #[test]
 fn a_thousand_fibers_of_one_worker_sleep_at_the_same_time() {
@@ -209,7 +209,7 @@ fn a_cancelled_sleeper_ends_early_and_unwinds_later() {
 #[test]
 fn in_a_simulation_std_sleeps_in_virtual_time() {
     let start = Instant::now();
-    let slept = sim::Sim::new(7).run(|| {
+    let slept = crate::common::simulation(7).run(|| {
         let start = time::now();
         thread::sleep(Duration::from_secs(3600));
         time::now() - start

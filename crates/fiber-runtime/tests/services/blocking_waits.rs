@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use crate::common::child::{child, is_child};
 use crate::common::{on_fibers, runtime, wait_for};
 use fiber_runtime::diagnostics::{BlockingKind, BlockingWait, blocking_waits};
-use fiber_runtime::{FiberBuilder, Handle, hook, sim, spawn_local, yield_now};
+use fiber_runtime::{FiberBuilder, Handle, hook, spawn_local, yield_now};
 
 const MILLI: Duration = Duration::from_millis(1);
 
@@ -24,7 +24,7 @@ fn report_of(
     name: &'static str,
     body: impl Fn() + Copy + Send + 'static,
 ) -> BlockingWait {
-    sim::Sim::new(1).real_std().run(move || {
+    crate::common::simulation(1).real_std().run(move || {
         let (before, began) = (counted(), Instant::now());
         // On a busy machine the thread may be faster than the fiber, which then does not wait.
         while counted() == before {

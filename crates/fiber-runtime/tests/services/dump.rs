@@ -281,7 +281,7 @@ fn a_worker_without_a_thread_is_said_to_be_away() {
 
 #[test]
 fn a_simulation_can_be_dumped_from_inside() {
-    let dump = fiber_runtime::sim::Sim::new(7).run(|| {
+    let dump = crate::common::simulation(7).run(|| {
         let child = FiberBuilder::new().name("child").spawn(park);
         let state = diagnostics::dump().runtimes[0].fiber("child").map(|fiber| fiber.state);
         assert_eq!(state, Some(FiberState::NotStarted));

@@ -3,8 +3,7 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use crate::common::{TIMEOUT, exact, runtime, sleep_of_this_thread, wait_for};
-use fiber_runtime::sim::Sim;
+use crate::common::{TIMEOUT, exact, runtime, simulation, sleep_of_this_thread, wait_for};
 use fiber_runtime::{Runtime, WorkerMetrics, park, spawn, spawn_local, time, yield_now};
 
 fn first(runtime: &Runtime) -> WorkerMetrics {
@@ -62,7 +61,7 @@ fn parked_and_ready_fibers_are_distinguished() {
 
 #[test]
 fn timers_are_armed_fire_and_are_cancelled() {
-    let now = Sim::new(1).run(|| {
+    let now = simulation(1).run(|| {
         let lost = spawn(|| fiber_runtime::park_until(Some(time::now() + TIMEOUT)));
         for _ in 0..10 {
             time::sleep(Duration::from_micros(100));

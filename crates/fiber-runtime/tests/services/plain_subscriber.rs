@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::common::child::alone;
 use crate::common::on_fibers;
-use fiber_runtime::sim::Sim;
+use crate::common::simulation;
 use fiber_runtime::{spawn, yield_now};
 use tracing::{info, info_span};
 
@@ -63,7 +63,7 @@ fn a_line_has_only_the_spans_of_its_fiber() {
         assert_eq!(take_lines(), expected);
     }
     let _test = info_span!("test").entered();
-    Sim::new(1).run(bill);
+    simulation(1).run(bill);
     assert_eq!(take_lines(), expected);
     info!("billed");
     assert_eq!(take_lines(), ["test: billed"]);

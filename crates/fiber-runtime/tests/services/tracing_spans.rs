@@ -7,7 +7,7 @@ use std::sync::{Mutex, Once};
 
 use crate::common::{TIMEOUT, on_fibers, runtime, wait_for};
 use fiber_runtime::trace::FiberSubscriber;
-use fiber_runtime::{Runtime, park, sim, spawn, spawn_local, yield_now};
+use fiber_runtime::{Runtime, park, spawn, spawn_local, yield_now};
 use tracing::{Event, Span, Subscriber, info, info_span};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
@@ -273,7 +273,7 @@ fn a_thread_that_waits_in_block_on_keeps_its_spans() {
 #[test]
 fn spans_work_in_a_simulation() {
     record();
-    sim::Sim::new(3).run(|| {
+    crate::common::simulation(3).run(|| {
         let fibers: Vec<_> = (0..3)
             .map(|number| {
                 spawn(move || {

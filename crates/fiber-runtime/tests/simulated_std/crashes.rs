@@ -46,7 +46,7 @@ fn a_crash_ends_every_kind_of_wait_at_once() {
 #[test]
 fn a_run_ends_beside_every_kind_of_wait() {
     for &wait in WAITS_FOR_EVER {
-        let fiber = Sim::new(1).run(|| spawn(wait).join_timeout(SECOND).unwrap_err());
+        let fiber = crate::common::simulation(1).run(|| spawn(wait).join_timeout(SECOND).unwrap_err());
         assert!(fiber.join().unwrap_err().is_cancelled());
         assert!(!thread::panicking());
     }
@@ -117,7 +117,7 @@ fn a_lock_that_a_crash_poisons_fails_no_run() {
 #[test]
 fn a_second_panic_in_a_destructor_fails_the_run_and_not_the_process() {
     if alone() {
-        assert_fails(Sim::new(1), &["panicked in a destructor"], || {
+        assert_fails(crate::common::simulation(1), &["panicked in a destructor"], || {
             let _second = OnDrop(|| panic!("second"));
             panic!("first");
         });

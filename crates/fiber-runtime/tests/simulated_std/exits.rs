@@ -85,7 +85,9 @@ fn hosts_exit_on_several_threads_at_once_and_the_program_can_still_exit() {
     assert_exits(7, "", || {
         let exits = || {
             let restart = |host: &Host| assert!(host.spawn(|| exit(0)).join().is_err());
-            Sim::new(1).hooks(false).run(|| std::iter::repeat_n(&Host::new("one"), 200).for_each(restart));
+            crate::common::simulation(1)
+                .hooks(false)
+                .run(|| std::iter::repeat_n(&Host::new("one"), 200).for_each(restart));
         };
         thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(exits))));
         exit(7);
@@ -104,7 +106,7 @@ fn hosts_exit_while_other_data_has_the_address_of_errno() {
             COPY.store(errno(), Ordering::Relaxed);
             exit(0)
         };
-        Sim::new(1).run(|| {
+        crate::common::simulation(1).run(|| {
             for _ in 0..2 {
                 assert!(Host::new("one").spawn(exits).join().is_err());
                 assert_eq!(COPY.load(Ordering::Relaxed), errno());
@@ -120,15 +122,17 @@ fn an_exit_outside_a_host_fails_the_run() {
         return;
     }
     for &end in EXITS {
-        assert_fails(Sim::new(7), &["outside a Host", "MOON_SEED=7"], || exit(0));
-        assert_fails(Sim::new(7), &["outside a Host", "MOON_SEED=7"], || drop(spawn(end).join()));
+        assert_fails(crate::common::simulation(7), &["outside a Host", "MOON_SEED=7"], || exit(0));
+        assert_fails(crate::common::simulation(7), &["outside a Host", "MOON_SEED=7"], || {
+            drop(spawn(end).join())
+        });
     }
 }
 
 #[test]
 fn an_exit_does_not_hide_a_panic() {
     if alone() {
-        assert_fails(Sim::new(7), &["during a panic", "MOON_SEED=7"], || {
+        assert_fails(crate::common::simulation(7), &["during a panic", "MOON_SEED=7"], || {
             let fails = || {
                 let _exits = OnDrop(|| exit(0));
                 panic!("on purpose");
@@ -141,14 +145,16 @@ fn an_exit_does_not_hide_a_panic() {
 #[test]
 fn an_exit_on_a_real_thread_is_no_success() {
     assert_exits(101, "on a real thread", || {
-        Sim::new(7).real_std().run(|| drop(thread::spawn(|| exit(0)).join()))
+        crate::common::simulation(7).real_std().run(|| drop(thread::spawn(|| exit(0)).join()))
     });
 }
 
 #[test]
 fn an_exit_inside_libc_is_no_success() {
     // SAFETY: the format ends in a zero byte, and has no placeholder.
-    assert_exits(101, "MOON_SEED=7", || Sim::new(7).run(|| unsafe { errx(0, c"on purpose".as_ptr()) }));
+    assert_exits(101, "MOON_SEED=7", || {
+        crate::common::simulation(7).run(|| unsafe { errx(0, c"on purpose".as_ptr()) })
+    });
 }
 
 #[test]
@@ -162,13 +168,13 @@ fn an_exit_in_a_signal_handler_ends_the_program() {
             libc::signal(libc::SIGUSR1, handle as *const () as usize);
             libc::raise(libc::SIGUSR1)
         };
-        Sim::new(7).run(|| drop(Host::new("one").spawn(raise).join()));
+        crate::common::simulation(7).run(|| drop(Host::new("one").spawn(raise).join()));
     });
 }
 
 #[test]
 fn an_abort_outside_a_host_names_its_seed() {
-    assert_aborts(&["MOON_SEED=7"], || Sim::new(7).run(|| abort()));
+    assert_aborts(&["MOON_SEED=7"], || crate::common::simulation(7).run(|| abort()));
 }
 
 #[test]
@@ -177,7 +183,7 @@ fn a_stack_overflow_is_still_reported_after_an_exit() {
         if depth == u64::MAX { 0 } else { std::hint::black_box(recurse(depth + 1)) }
     }
     assert_aborts(&["has overflowed its stack", "MOON_SEED=7"], || {
-        Sim::new(7).run(|| {
+        crate::common::simulation(7).run(|| {
             let host = Host::new("one");
             drop(host.spawn(|| exit(0)).join());
             drop(host.spawn(|| recurse(0)).join());
@@ -197,5 +203,5 @@ fn a_forked_child_of_a_host_exits_by_itself() {
         assert_eq!(libc::waitpid(child, &raw mut status, 0), child);
         libc::WEXITSTATUS(status)
     };
-    assert_eq!(Sim::new(1).run(|| Host::new("one").spawn(fork).join().unwrap()), 5);
+    assert_eq!(crate::common::simulation(1).run(|| Host::new("one").spawn(fork).join().unwrap()), 5);
 }

@@ -96,14 +96,14 @@ fn no_seed_runs_out_of_descriptors_because_of_earlier_ones() {
     let result = unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &limit) };
     assert_eq!(result, 0);
     let before = count();
-    Explorer::new(0..100).check(|| {
+    crate::common::explorer(0..100).check(|| {
         hold(&Host::new("never killed"), null);
         let given = null();
         hold(&Host::new("given a file"), || given);
         spawn(|| (null(), wait_for_a_channel())).detach();
         time::sleep(SECOND);
     });
-    Explorer::new(0..100).check(|| {
+    crate::common::explorer(0..100).check(|| {
         spawn(|| (null().into_raw_fd(), park())).detach();
         Host::new("forgets").spawn(|| null().into_raw_fd()).join().unwrap();
         time::sleep(SECOND);
@@ -154,10 +154,10 @@ fn a_file_that_outlives_its_host_does_not_touch_later_files() {
         host.kill();
         opened
     };
-    let of_earlier_run = Sim::new(1).run(open);
+    let of_earlier_run = crate::common::simulation(1).run(open);
     // More hosts lose a file than there are numbers for them.
-    Sim::new(2).run(|| (0..600).for_each(|_| drop(open())));
-    Sim::new(3).run(|| {
+    crate::common::simulation(2).run(|| (0..600).for_each(|_| drop(open())));
+    crate::common::simulation(3).run(|| {
         let stale = [of_earlier_run, open()];
         let later: Vec<File> = (0..20).flat_map(|_| [null(), hook::disabled(null)]).collect();
         for (mut file, _directory) in stale {
@@ -171,7 +171,7 @@ fn a_file_that_outlives_its_host_does_not_touch_later_files() {
 fn a_killed_host_loses_what_it_has_buffered() {
     let journal = NamedTempFile::new().unwrap();
     let path = journal.path().to_owned();
-    Sim::new(1).run(move || {
+    crate::common::simulation(1).run(move || {
         let host = Host::new("one");
         host.spawn(move || {
             let mut writer = BufWriter::new(File::create(path).unwrap());
@@ -188,7 +188,7 @@ fn a_killed_host_loses_what_it_has_buffered() {
 
 #[test]
 fn a_killed_stream_of_c_writes_nothing_later() {
-    Sim::new(1).run(|| {
+    crate::common::simulation(1).run(|| {
         let host = Host::new("one");
         // SAFETY: the stream is open, and the text ends in a zero byte.
         let write = || unsafe {
@@ -221,12 +221,12 @@ fn the_file_of_a_static_or_a_thread_local_serves_all_hosts_and_runs() {
 
 #[test]
 fn the_caller_of_a_run_keeps_the_files_that_it_gets() {
-    let returned = Sim::new(1).run(|| {
+    let returned = crate::common::simulation(1).run(|| {
         hold(&Host::new("one"), null);
         null()
     });
     let mut captured = None;
-    Sim::new(1).run(|| captured = Some(null()));
+    crate::common::simulation(1).run(|| captured = Some(null()));
     for mut file in [returned, captured.unwrap()] {
         file.write_all(b"open").unwrap();
     }

@@ -6,7 +6,7 @@ use super::*;
 fn a_failed_run_waits_for_a_real_thread_that_borrows_from_its_caller() {
     let is_done = Mutex::new(false);
     let changed = Condvar::new();
-    assert_fails(Sim::new(1).real_std(), &["panicked"], || {
+    assert_fails(crate::common::simulation(1).real_std(), &["panicked"], || {
         spawn(|| panic!("on purpose")).detach();
         thread::scope(|scope| {
             scope.spawn(|| {
@@ -24,7 +24,7 @@ fn a_failed_run_waits_for_a_real_thread_that_borrows_from_its_caller() {
 fn a_borrow_that_cannot_end_aborts_with_the_seed() {
     assert_aborts(&["MOON_SEED=7", "deadlock", "may borrow"], || {
         let mut names = ["b", "a"].map(String::from);
-        Sim::new(7).run(|| {
+        crate::common::simulation(7).run(|| {
             names.sort_by_key(|name| {
                 wait_for_a_channel();
                 name.len()
@@ -37,7 +37,7 @@ fn a_borrow_that_cannot_end_aborts_with_the_seed() {
 fn a_borrow_of_a_scoped_fiber_that_cannot_end_aborts_with_the_seed() {
     assert_aborts(&["MOON_SEED=7", "may borrow"], || {
         let barrier = std::sync::Barrier::new(2);
-        Explorer::new(7..8)
+        crate::common::explorer(7..8)
             .run(|| fiber_runtime::scope(|scope| drop(scope.spawn(|| barrier.wait()))))
             .unwrap();
     });
@@ -46,7 +46,7 @@ fn a_borrow_of_a_scoped_fiber_that_cannot_end_aborts_with_the_seed() {
 #[test]
 fn a_wait_for_a_leaked_lock_names_the_cause() {
     static LOCK: Mutex<()> = Mutex::new(());
-    Sim::new(1).run(|| {
+    crate::common::simulation(1).run(|| {
         spawn(|| {
             let _held = LOCK.lock();
             wait_for_a_channel();
@@ -54,14 +54,14 @@ fn a_wait_for_a_leaked_lock_names_the_cause() {
         .detach();
         time::sleep(SECOND);
     });
-    assert_fails(Sim::new(2), &["a leaked fiber may hold the lock"], || drop(LOCK.lock()));
+    assert_fails(crate::common::simulation(2), &["a leaked fiber may hold the lock"], || drop(LOCK.lock()));
 }
 
 #[cfg(feature = "sim-std")]
 #[test]
 fn a_leaked_lock_of_standard_output_aborts_with_the_cause() {
     assert_aborts(&["stays locked", "a leaked fiber", "seed 7"], || {
-        Sim::new(7).threads_as_fibers().run(|| {
+        crate::common::simulation(7).threads_as_fibers().run(|| {
             thread::spawn(|| {
                 let _held = std::io::stdout().lock();
                 wait_for_a_channel();

@@ -10,10 +10,14 @@ fn beat(times: u32) -> fiber_runtime::JoinHandle<()> {
 
 #[test]
 fn a_deadlock_beside_a_heartbeat_fails_with_the_waits() {
-    assert_fails(Sim::new(1), &["deadlock", "'main' (#1) (waits: a channel of std", "'heart'"], || {
-        beat(u32::MAX).detach();
-        wait_for_a_channel();
-    });
+    assert_fails(
+        crate::common::simulation(1),
+        &["deadlock", "'main' (#1) (waits: a channel of std", "'heart'"],
+        || {
+            beat(u32::MAX).detach();
+            wait_for_a_channel();
+        },
+    );
 }
 
 #[test]
@@ -22,14 +26,14 @@ fn only_a_far_deadline_counts_as_none() {
         beat(u32::MAX).detach();
         time::sleep(days * 86_400 * SECOND);
     };
-    Sim::new(1).run(|| sleep(1));
-    assert_fails(Sim::new(1), &["deadlock"], || sleep(365));
+    crate::common::simulation(1).run(|| sleep(1));
+    assert_fails(crate::common::simulation(1), &["deadlock"], || sleep(365));
 }
 
 #[test]
 fn a_long_join_fails_only_if_the_joined_fiber_is_stuck() {
-    Sim::new(1).run(|| beat(51_000).join().unwrap());
-    assert_fails(Sim::new(1), &["deadlock", "waits: join"], || {
+    crate::common::simulation(1).run(|| beat(51_000).join().unwrap());
+    assert_fails(crate::common::simulation(1), &["deadlock", "waits: join"], || {
         beat(u32::MAX).detach();
         spawn(park).join().unwrap();
     });
@@ -37,7 +41,7 @@ fn a_long_join_fails_only_if_the_joined_fiber_is_stuck() {
 
 #[test]
 fn a_step_limit_allows_a_longer_wait() {
-    let sim = Sim::new(1).step_limit(u64::MAX);
+    let sim = crate::common::simulation(1).step_limit(u64::MAX);
     sim.run(|| {
         let (sender, receiver) = mpsc::channel();
         spawn(move || sender.send(beat(51_000).join().is_ok())).detach();
@@ -48,21 +52,25 @@ fn a_step_limit_allows_a_longer_wait() {
 #[test]
 fn a_loop_that_only_yields_fails() {
     for give_way in [yield_now, thread::yield_now] {
-        assert_fails(Sim::new(1).stall_limit(1000), &["not moved for 1000 steps", "'main'"], || {
-            spawn(move || {
-                loop {
-                    give_way()
-                }
-            })
-            .join()
-            .unwrap();
-        });
+        assert_fails(
+            crate::common::simulation(1).stall_limit(1000),
+            &["not moved for 1000 steps", "'main'"],
+            || {
+                spawn(move || {
+                    loop {
+                        give_way()
+                    }
+                })
+                .join()
+                .unwrap();
+            },
+        );
     }
 }
 
 #[test]
 fn a_limit_names_its_seed() {
-    let explorer = Explorer::new(5..9).configure(|sim| sim.step_limit(1000));
+    let explorer = crate::common::explorer(5..9).configure(|sim| sim.step_limit(1000));
     let failure = explorer
         .run(|| {
             loop {
@@ -76,19 +84,19 @@ fn a_limit_names_its_seed() {
 
 #[test]
 fn a_time_limit_ends_only_longer_runs() {
-    let sim = || Sim::new(1).time_limit(10 * SECOND);
+    let sim = || crate::common::simulation(1).time_limit(10 * SECOND);
     sim().run(|| time::sleep(9 * SECOND));
     assert_fails(sim(), &["10s of virtual time", "waits: sleep"], || time::sleep(11 * SECOND));
 }
 
 #[test]
 fn an_endless_wait_in_no_yield_fails() {
-    assert_fails(Sim::new(1), &["'main'", "holds its worker"], || no_yield(park));
+    assert_fails(crate::common::simulation(1), &["'main'", "holds its worker"], || no_yield(park));
 }
 
 #[test]
 fn a_wait_for_a_real_descriptor_names_the_remedy() {
-    assert_fails(Sim::new(1), &["fiber_runtime::net"], || {
+    assert_fails(crate::common::simulation(1), &["fiber_runtime::net"], || {
         let (reader, _writer) = std::io::pipe().unwrap();
         std::io::read_to_string(reader).unwrap();
     });
@@ -101,7 +109,7 @@ fn the_first_step_that_differs_is_named() {
         yield_now();
         time::sleep(Duration::from_secs(runs.fetch_add(1, SeqCst)));
     };
-    let message = Explorer::new(0..1).check_determinism().run(unsteady).unwrap_err().message;
+    let message = crate::common::explorer(0..1).check_determinism().run(unsteady).unwrap_err().message;
     for part in
         ["at step 3", "first run: fiber 'main' (#1) runs at 1", "second run: fiber 'main' (#1) runs at 2"]
     {
@@ -112,14 +120,14 @@ fn the_first_step_that_differs_is_named() {
 #[test]
 fn a_scope_or_a_set_may_run_long() {
     let work = || (0..51_000).for_each(|_| time::sleep(SECOND));
-    Sim::new(1).run(|| fiber_runtime::scope(|scope| drop(scope.spawn(work))));
-    Sim::new(1).run(|| {
+    crate::common::simulation(1).run(|| fiber_runtime::scope(|scope| drop(scope.spawn(work))));
+    crate::common::simulation(1).run(|| {
         let mut set = fiber_runtime::JoinSet::new();
         set.spawn(work);
         assert!(set.join_next().is_some());
     });
     #[cfg(feature = "sim-std")]
-    Sim::new(1).threads_as_fibers().run(|| thread::scope(|scope| drop(scope.spawn(work))));
+    crate::common::simulation(1).threads_as_fibers().run(|| thread::scope(|scope| drop(scope.spawn(work))));
 }
 
 #[test]
@@ -128,9 +136,10 @@ fn a_wait_for_the_output_of_a_child_names_a_remedy_that_works() {
 
     // The child waits for its input until the run has failed.
     let (input, _writer) = std::io::pipe().unwrap();
-    assert_fails(Sim::new(1), &["Command::output", "hook::disabled"], || {
+    assert_fails(crate::common::simulation(1), &["Command::output", "hook::disabled"], || {
         Command::new("cat").stdin(input).output().unwrap();
     });
-    let output = Sim::new(1).run(|| fiber_runtime::hook::disabled(|| Command::new("echo").output()));
+    let output =
+        crate::common::simulation(1).run(|| fiber_runtime::hook::disabled(|| Command::new("echo").output()));
     assert_eq!(output.unwrap().stdout, b"\n");
 }

@@ -28,17 +28,18 @@ use std::sync::{Arc, Condvar, Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use fiber_runtime::sim::{Explorer, Host, Sim};
+use fiber_runtime::sim::{Host, Sim};
 use fiber_runtime::{spawn, time};
 
 use crate::common::child::{alone, child, is_child};
+use crate::common::explorer;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Runs each of some seeds twice.
 #[track_caller]
 fn check(body: impl Fn()) {
-    Explorer::new(0..8).check_determinism().check(body);
+    explorer(0..8).check_determinism().check(body);
 }
 
 /// Asserts that a run fails with a message that has all `parts`.

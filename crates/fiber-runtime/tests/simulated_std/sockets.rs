@@ -200,14 +200,14 @@ fn keepalive_finds_a_crashed_peer() {
 
 #[test]
 fn a_socket_that_outlives_its_run_is_closed() {
-    let (mut near, _far) = Sim::new(1).run(pair);
+    let (mut near, _far) = crate::common::simulation(1).run(pair);
     assert_eq!(near.write(b"x").unwrap_err().raw_os_error(), Some(libc::EBADF));
 }
 
 #[test]
 fn a_socket_of_an_earlier_run_is_no_socket_of_a_later_one() {
-    let (mut old, _peer) = Sim::new(1).run(pair);
-    Sim::new(1).run(|| {
+    let (mut old, _peer) = crate::common::simulation(1).run(pair);
+    crate::common::simulation(1).run(|| {
         let (mut new, _peer) = pair();
         assert_eq!(old.write(b"old").unwrap_err().raw_os_error(), Some(libc::EBADF));
         drop(old);

@@ -56,7 +56,7 @@ fn timeouts_expire_in_virtual_time() {
         },
     ];
     for wait in waits {
-        Sim::new(1).run(|| {
+        crate::common::simulation(1).run(|| {
             let began = Instant::now();
             wait();
             assert_eq!(began.elapsed().as_millis(), HOUR.as_millis());
@@ -66,7 +66,7 @@ fn timeouts_expire_in_virtual_time() {
 
 #[test]
 fn a_loop_that_watches_the_clock_ends() {
-    Sim::new(1).run(|| {
+    crate::common::simulation(1).run(|| {
         let began = Instant::now();
         while began.elapsed() < SECOND / 10 {}
         assert_eq!(time::now() - began, SECOND / 10);
@@ -75,7 +75,8 @@ fn a_loop_that_watches_the_clock_ends() {
 
 #[test]
 fn the_order_of_a_hash_set_follows_the_seed_on_any_thread() {
-    let order = |seed| Sim::new(seed).run(|| Vec::from_iter((0..64).collect::<HashSet<u32>>()));
+    let order =
+        |seed| crate::common::simulation(seed).run(|| Vec::from_iter((0..64).collect::<HashSet<u32>>()));
     assert_eq!(order(1), order(1));
     assert_eq!(order(1), thread::spawn(move || order(1)).join().unwrap());
     assert_ne!(order(1), order(2));
@@ -84,7 +85,7 @@ fn the_order_of_a_hash_set_follows_the_seed_on_any_thread() {
 #[test]
 fn the_keys_of_hash_maps_are_random_again_after_a_run() {
     let after_a_run = || {
-        Sim::new(1).run(RandomState::new);
+        crate::common::simulation(1).run(RandomState::new);
         RandomState::new().hash_one(0)
     };
     assert_ne!(after_a_run(), after_a_run());
@@ -104,19 +105,24 @@ fn getrandom_follows_the_seed_however_it_is_called() {
         }
         words
     };
-    assert_eq!(Sim::new(1).run(draw), Sim::new(1).run(draw));
-    let others = [Sim::new(1).run(draw), Sim::new(2).run(draw), draw(), draw()];
+    assert_eq!(crate::common::simulation(1).run(draw), crate::common::simulation(1).run(draw));
+    let others =
+        [crate::common::simulation(1).run(draw), crate::common::simulation(2).run(draw), draw(), draw()];
     assert_eq!(others.as_flattened().iter().collect::<HashSet<_>>().len(), 12);
 }
 
 #[test]
 fn what_is_not_simulated_fails_the_run_even_if_its_error_is_ignored() {
-    assert_fails(Sim::new(1), &["UDP", "Use TCP"], || drop(std::net::UdpSocket::bind("127.0.0.1:0")));
-    assert_fails(Sim::new(1), &["Unix socket"], || drop(std::os::unix::net::UnixDatagram::unbound()));
+    assert_fails(crate::common::simulation(1), &["UDP", "Use TCP"], || {
+        drop(std::net::UdpSocket::bind("127.0.0.1:0"))
+    });
+    assert_fails(crate::common::simulation(1), &["Unix socket"], || {
+        drop(std::os::unix::net::UnixDatagram::unbound())
+    });
     let parts = ["thread::spawn", "fiber_runtime::spawn", "threads_as_fibers"];
-    assert_fails(Sim::new(1), &parts, || drop(thread::Builder::new().spawn(|| ())));
-    assert_fails(Sim::new(1), &parts, || thread::scope(|scope| drop(scope.spawn(|| ()))));
-    assert_fails(Sim::new(1), &["epoll_ctl"], || {
+    assert_fails(crate::common::simulation(1), &parts, || drop(thread::Builder::new().spawn(|| ())));
+    assert_fails(crate::common::simulation(1), &parts, || thread::scope(|scope| drop(scope.spawn(|| ()))));
+    assert_fails(crate::common::simulation(1), &["epoll_ctl"], || {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let mut source = mio::unix::SourceFd(&std::os::fd::AsRawFd::as_raw_fd(&listener));
         drop(mio::Poll::new().unwrap().registry().register(
@@ -134,7 +140,7 @@ fn a_test_can_choose_the_real_system() {
         std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         assert!(Instant::now() <= thread::spawn(Instant::now).join().unwrap());
     };
-    Sim::new(1).real_std().run(real);
-    Sim::new(1).hooks(false).run(real);
-    Sim::new(1).run(|| hook::disabled(real));
+    crate::common::simulation(1).real_std().run(real);
+    crate::common::simulation(1).hooks(false).run(real);
+    crate::common::simulation(1).run(|| hook::disabled(real));
 }

@@ -28,12 +28,16 @@ fn two_fibers_in_one_initialiser_fail_the_run_before_a_value_is_dropped() {
     for (hooks, idle_fibers) in [(true, 0), (false, 0), (true, 1100)] {
         on_a_thread(move || {
             let before = DROPS.load(SeqCst);
-            assert_fails(Sim::new(7).hooks(hooks), &["same thread-local", "MOON_SEED=7"], || {
-                (0..idle_fibers).for_each(|_| spawn(fiber_runtime::park).detach());
-                time::sleep(SECOND);
-                let users = [(); 3].map(|()| spawn(|| SLOW.with(|_| time::sleep(SECOND))));
-                users.into_iter().for_each(|user| drop(user.join()));
-            });
+            assert_fails(
+                crate::common::simulation(7).hooks(hooks),
+                &["same thread-local", "MOON_SEED=7"],
+                || {
+                    (0..idle_fibers).for_each(|_| spawn(fiber_runtime::park).detach());
+                    time::sleep(SECOND);
+                    let users = [(); 3].map(|()| spawn(|| SLOW.with(|_| time::sleep(SECOND))));
+                    users.into_iter().for_each(|user| drop(user.join()));
+                },
+            );
             assert_eq!(DROPS.load(SeqCst), before);
         });
     }
@@ -53,7 +57,10 @@ fn initialisers_of_different_thread_locals_may_overlap() {
     for seed in 0..8 {
         on_a_thread(move || {
             let users = || [&FIRST, &SECOND_ONE].map(|key| spawn(|| key.with(String::len)));
-            assert_eq!(Sim::new(seed).run(|| users().map(|user| user.join().unwrap())), [5, 6]);
+            assert_eq!(
+                crate::common::simulation(seed).run(|| users().map(|user| user.join().unwrap())),
+                [5, 6]
+            );
         });
     }
 }
@@ -70,7 +77,7 @@ fn the_end_of_a_thread_drops_only_the_thread_locals_that_no_leaked_fiber_borrows
         static OTHER: Counted = Counted(&DROPS[1]);
     }
     on_a_thread(|| {
-        Sim::new(1).run(|| {
+        crate::common::simulation(1).run(|| {
             OTHER.with(|_| ());
             hold(&Host::new("one"), || BORROWED.with_borrow_mut(|_| wait_for_a_channel()));
         });
@@ -84,7 +91,7 @@ fn no_thread_local_is_dropped_after_a_leaked_fiber_has_started_a_real_thread() {
     thread_local!(static VALUE: Counted = Counted(&DROPS));
     on_a_thread(|| {
         VALUE.with(|_| ());
-        Sim::new(1).real_std().run(|| {
+        crate::common::simulation(1).real_std().run(|| {
             let starts = || thread::scope(|scope| (scope.spawn(|| ()), thread::sleep(60 * SECOND)).1);
             hold(&Host::new("one"), starts);
         });
@@ -98,15 +105,19 @@ fn a_thread_local_that_a_leaked_fiber_has_lent_fails_the_run_and_is_never_freed(
     thread_local!(static LENT: [u8; 100] = const { [7; 100] });
     assert_aborts(&["the run has failed", "aborting", "MOON_SEED=7"], || {
         on_a_thread(|| {
-            assert_fails(Sim::new(7).real_std(), &["has lent a thread-local", "MOON_SEED=7"], || {
-                let lend = |bytes: &[u8; 100]| {
-                    thread::scope(|scope| {
-                        scope.spawn(|| (wait_for_a_channel(), bytes[0]));
-                        thread::sleep(60 * SECOND);
-                    });
-                };
-                hold(&Host::new("one"), move || LENT.with(lend));
-            });
+            assert_fails(
+                crate::common::simulation(7).real_std(),
+                &["has lent a thread-local", "MOON_SEED=7"],
+                || {
+                    let lend = |bytes: &[u8; 100]| {
+                        thread::scope(|scope| {
+                            scope.spawn(|| (wait_for_a_channel(), bytes[0]));
+                            thread::sleep(60 * SECOND);
+                        });
+                    };
+                    hold(&Host::new("one"), move || LENT.with(lend));
+                },
+            );
             eprintln!("the run has failed");
         });
     });

@@ -4,7 +4,7 @@ use super::*;
 
 #[track_caller]
 fn check_threads(body: impl Fn()) {
-    Explorer::new(0..8).configure(Sim::threads_as_fibers).check_determinism().check(body);
+    crate::common::explorer(0..8).configure(Sim::threads_as_fibers).check_determinism().check(body);
 }
 
 #[test]

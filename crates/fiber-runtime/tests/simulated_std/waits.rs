@@ -75,7 +75,7 @@ fn locks_are_held_across_sleeps() {
 #[cfg(not(feature = "sim-std"))]
 #[test]
 fn no_virtual_time_passes_in_a_scope_of_real_threads() {
-    Sim::new(1).run(|| {
+    crate::common::simulation(1).run(|| {
         let sleeper = spawn(|| time::sleep(SECOND));
         thread::scope(|scope| drop(scope.spawn(|| thread::sleep(SECOND / 20))));
         assert!(!sleeper.is_finished());
@@ -86,7 +86,7 @@ fn no_virtual_time_passes_in_a_scope_of_real_threads() {
 #[test]
 fn a_channel_waits_for_a_slow_real_thread() {
     for beats in [0, u32::MAX] {
-        Sim::new(1).run(|| {
+        crate::common::simulation(1).run(|| {
             spawn(move || (0..beats).for_each(|_| time::sleep(SECOND))).detach();
             let (sender, receiver) = mpsc::channel();
             thread::spawn(move || {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Server, Status};
-use fiber_runtime::sim::{Host, Sim};
+use fiber_runtime::sim::Host;
 use kv_protocol::command::Refusal;
 use kv_protocol::command::program::{decode_programs, encode_answers};
 use kv_protocol::command::reply::Types;
@@ -13,6 +13,7 @@ use kv_protocol::wire::proto::{ExecuteRequest, ExecuteResponse, KvProgram, KvPro
 
 use super::*;
 use crate::ClerkConfig;
+use crate::testing::simulation;
 
 const SECOND: Duration = Duration::from_secs(1);
 const NEVER: Duration = Duration::from_secs(1_000_000);
@@ -58,7 +59,7 @@ fn load(server: Slow) -> (bool, Duration) {
         let result = clerk.repeat_until_done(&vec![program; 100]);
         (result.is_ok(), time::now() - began)
     };
-    Sim::new(1).hooks(false).run(|| Host::new("both").spawn(body).join().unwrap())
+    simulation(1).hooks(false).run(|| Host::new("both").spawn(body).join().unwrap())
 }
 
 #[test]
@@ -108,7 +109,7 @@ fn replies(server: Strict, command: &'static str, count: usize, bytes: usize) ->
             Program::Single(Call { database: 0, words: vec![command.into(), vec![0; bytes].into()] });
         clerk.replies(&vec![program; count]).map(|replies| replies.len())
     };
-    Sim::new(1).hooks(false).stack_size(1 << 20).run(|| Host::new("both").spawn(body).join().unwrap())
+    simulation(1).hooks(false).stack_size(1 << 20).run(|| Host::new("both").spawn(body).join().unwrap())
 }
 
 #[test]
@@ -168,7 +169,7 @@ fn send(line: &'static str, error: Option<Error>) -> (bool, usize) {
         let program = Program::Single(Call { database: 0, words: line.split(' ').map(Into::into).collect() });
         (clerk.repeat_until_done(&[program]).is_ok(), calls.load(Ordering::Relaxed))
     };
-    Sim::new(1).hooks(false).run(|| Host::new("both").spawn(body).join().unwrap())
+    simulation(1).hooks(false).run(|| Host::new("both").spawn(body).join().unwrap())
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_rpc::tls::Plaintext;
 use fiber_rpc::{CallContext, Server, Status};
-use fiber_runtime::sim::{Host, Sim, network};
+use fiber_runtime::sim::{Host, network};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_protocol::command::{Error, ReadMode, ReadOutcome, Refusal, Response, encode_answers};
@@ -15,6 +15,7 @@ use kv_protocol::wire::proto::{
     self, ExecuteRequest, ExecuteResponse, Kv, KvServer, StatusRequest, StatusResponse,
 };
 
+use crate::testing::simulation;
 use crate::{Clerk, ClerkConfig};
 
 /// Answers each read with the name of its host.
@@ -68,7 +69,7 @@ fn address(host: &Host) -> SocketAddr {
 /// Runs `test` with the near node, and returns the trace. A read takes 42 ms there, 60 ms at
 /// another follower, and 80 ms at the leader.
 fn with_cluster(test: impl FnOnce(&Clerk, &Node) + Send + 'static) -> u64 {
-    let sim = Sim::new(1).hooks(false);
+    let sim = simulation(1).hooks(false);
     sim.run(|| {
         let client = Host::new("client");
         let leader = Host::new("leader");

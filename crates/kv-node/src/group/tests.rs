@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fiber_runtime::sim::Sim;
 use fiber_runtime::{spawn, time};
 use kv_protocol::command::{APPLICATION_VERSION, Call, Error, Program, ReadMode, Reply};
 use raft_core::core::NodeId;
@@ -16,6 +15,7 @@ use raft_core::core::NodeId;
 use super::options::Forwarding;
 use super::testing::{Network, Record, below, check, millis, numbers};
 use super::{Group, RequestOptions};
+use crate::testing::simulation;
 
 thread_local! {
     /// A fault on purpose: replies do not wait for the commit.
@@ -140,7 +140,7 @@ fn history(seed: u64) -> Vec<Record> {
 
 /// Returns the verdict on a seed, and how many operations were answered.
 fn run(seed: u64) -> Result<usize, String> {
-    let history = Sim::new(seed).hooks(false).run(move || history(seed));
+    let history = simulation(seed).hooks(false).run(move || history(seed));
     check(&history).map(|()| history.iter().filter(|record| record.seen.is_some()).count())
 }
 
@@ -176,7 +176,7 @@ fn no_panic_is_hidden_in_a_simulation() {
             time::sleep(Duration::from_millis(1));
             network.stop();
         };
-        let failure = std::panic::catch_unwind(|| Sim::new(0).run(run)).unwrap_err();
+        let failure = std::panic::catch_unwind(|| simulation(0).run(run)).unwrap_err();
         let text = failure.downcast_ref::<String>().unwrap();
         assert!(text.contains("a broken invariant"), "{text}");
     }

@@ -162,9 +162,8 @@ impl Group {
 mod tests {
     use std::cell::Cell;
 
-    use fiber_runtime::sim::Sim;
-
     use super::*;
+    use crate::testing::simulation;
 
     /// Writes `count` batches of `bytes` one after the other. Returns the milliseconds of all waits
     /// and of the longest one.
@@ -188,7 +187,7 @@ mod tests {
 
     #[test]
     fn writes_keep_the_rate_in_even_steps_after_a_burst() {
-        Sim::new(0).run(|| {
+        simulation(0).run(|| {
             let throttle = limited(1_000_000);
             let (all, longest) = write(&throttle, 111, 10_000);
             assert!((999..=1002).contains(&all) && longest <= 11, "{all} ms, {longest} ms");
@@ -198,7 +197,7 @@ mod tests {
 
     #[test]
     fn the_node_for_which_writes_wait_is_named_until_they_pass_again() {
-        Sim::new(0).run(|| {
+        simulation(0).run(|| {
             let throttle = limited(1_000_000);
             write(&throttle, 2, 10_000);
             assert_eq!(throttle.delays_for(), None, "a limit that delays nothing");
@@ -211,7 +210,7 @@ mod tests {
 
     #[test]
     fn a_wait_has_a_bound_however_much_was_written() {
-        Sim::new(0).run(|| {
+        simulation(0).run(|| {
             let (_, longest) = write(&limited(1_000_000), 5, 1 << 30);
             assert!((999..=1001).contains(&longest), "{longest} ms");
         });
@@ -219,7 +218,7 @@ mod tests {
 
     #[test]
     fn the_end_of_the_limit_ends_a_wait() {
-        Sim::new(0).run(|| {
+        simulation(0).run(|| {
             let throttle = std::sync::Arc::new(limited(1_000_000));
             let writer = fiber_runtime::spawn({
                 let throttle = std::sync::Arc::clone(&throttle);

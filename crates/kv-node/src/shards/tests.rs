@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fiber_runtime::sim::Sim;
 use fiber_runtime::{spawn, time};
 use kv_protocol::command::{APPLICATION_VERSION, Call, Error, Program, Refusal, Reply};
 use kv_protocol::slots::{self, Map, ShardId, Slots, slot};
@@ -18,6 +17,7 @@ use kv_protocol::slots::{self, Map, ShardId, Slots, slot};
 use super::{Leaders, Port, ShardTask, Shards, command, word};
 use crate::group::testing::{Network, Record, below, check, millis, numbers};
 use crate::group::{Answer, Answers, Group, RequestOptions};
+use crate::testing::simulation;
 
 thread_local! {
     /// A fault on purpose: a frozen source thaws without the decision of its target.
@@ -362,7 +362,7 @@ fn slots_have_one_owner_and_keys_are_linearizable_with_faults_at_every_step() {
     let mut all = Covered::default();
     let seeds = moon_testkit::effort::few_or_all(2, 10);
     let runs = raft_core::sim::seeds::for_each_seed(seeds, |seed| {
-        let Covered { answered, moves, disturbed } = Sim::new(seed).hooks(false).run(move || run(seed))?;
+        let Covered { answered, moves, disturbed } = simulation(seed).hooks(false).run(move || run(seed))?;
         all.answered += answered;
         all.moves += moves;
         all.disturbed.extend(disturbed);
@@ -381,6 +381,6 @@ fn slots_have_one_owner_and_keys_are_linearizable_with_faults_at_every_step() {
 fn a_source_that_thaws_by_a_timer_is_found() {
     THAWS_BY_TIMER.set(true);
     assert!((0..8).any(|seed| {
-        Sim::new(seed).hooks(false).run(move || run(seed)).is_err_and(|it| it.contains(" serve "))
+        simulation(seed).hooks(false).run(move || run(seed)).is_err_and(|it| it.contains(" serve "))
     }));
 }

@@ -120,7 +120,7 @@ fn spans_that_the_collector_does_not_take_are_counted() {
 
 #[test]
 fn a_collector_that_does_not_answer_holds_up_nothing() {
-    fiber_runtime::sim::Sim::new(0).run(|| {
+    crate::testing::simulation(0).run(|| {
         let silent = fiber_runtime::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let bench = Bench::new(&format!("http://{}", silent.local_addr().unwrap()));
         let many = 50_000;

@@ -34,14 +34,14 @@ impl<E> Attempts<E> {
 
 #[cfg(test)]
 mod tests {
-    use fiber_runtime::sim::Sim;
 
     use super::*;
+    use crate::testing::simulation;
 
     /// Returns the cause that is reported for `failures`. Each has the milliseconds that its
     /// attempt takes, of 100 in all.
     fn cause(failures: &'static [(u64, &str)]) -> Result<(), &'static str> {
-        Sim::new(0).run(move || {
+        simulation(0).run(move || {
             let millis = Duration::from_millis;
             let mut attempts = Attempts::until(time::now() + millis(100), millis(20));
             failures.iter().try_for_each(|&(took, error)| {

@@ -154,9 +154,10 @@ impl Transport for Connection {
 #[cfg(test)]
 mod tests {
     use fiber_runtime::net::TcpListener;
-    use fiber_runtime::sim::{Host, Sim, network};
+    use fiber_runtime::sim::{Host, network};
 
     use super::*;
+    use crate::testing::simulation;
 
     #[test]
     fn a_slow_lookup_counts_against_no_timeout() {
@@ -177,7 +178,7 @@ mod tests {
             }
             Stream::connect("server", 80, None, time::now() + TIMEOUT).unwrap();
         };
-        Sim::new(1).run(|| {
+        simulation(1).run(|| {
             let [client, server] = ["client", "server"].map(Host::new);
             network::set_lookup_time(&client, 10 * TIMEOUT);
             server.spawn(serve).detach();

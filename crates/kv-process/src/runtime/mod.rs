@@ -12,6 +12,7 @@ pub mod stop;
 use std::cell::Cell;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use fiber_runtime::{Builder, FiberBuilder, OffloadThread, Runtime, stacks};
 use kv_values::budget;
@@ -33,8 +34,14 @@ const HELPER_STACK_RESERVE: u8 = 8;
 #[allow(unsafe_code, reason = "the one place where this crate starts a runtime")]
 pub fn start(builder: Builder) -> io::Result<Runtime> {
     let builder = builder.allow_stripped(true);
-    // SAFETY: no fiber of this crate waits while it uses a thread-local.
+    // SAFETY: no fiber of the store's programs waits while it uses a thread-local.
     unsafe { builder.start() }
+}
+
+/// Starts the runtime of a client that a plain thread calls.
+pub fn start_for_clerk() -> io::Result<Runtime> {
+    // A command may wait for a slow terminal or disk. Its user needs no report of that.
+    start(Runtime::builder().workers(1).name("clerk").hog_limit(Duration::ZERO).allow_panic_abort(true))
 }
 
 /// Checks that the kernel has room for the stacks of `clients` Redis clients.

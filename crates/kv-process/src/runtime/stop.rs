@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn ticks_end_together_whenever_they_began() {
-        fiber_runtime::sim::Sim::new(0).run(|| {
+        crate::testing::simulation(0).run(|| {
             let stop = Stop::default();
             for (work_ms, period_ms, end_ms) in [(0, 500, 500), (130, 500, 1000), (70, 1000, 2000)] {
                 time::sleep(Duration::from_millis(work_ms));

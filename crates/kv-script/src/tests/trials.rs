@@ -76,6 +76,10 @@ fn other_fibers_run_between_the_turns_of_an_endless_script() {
         seen.get()
     };
     // After a yield the simulator picks any ready fiber, so only some schedules show all turns.
-    let counts = (0..100).map(|seed| Sim::new(seed).hooks(false).stack_size(2 << 20).run(count_turns));
+    let counts = (0..100).map(|seed| {
+        // SAFETY: no fiber waits while it uses a thread-local.
+        let sim = unsafe { Sim::with_seed(seed) };
+        sim.hooks(false).stack_size(2 << 20).run(count_turns)
+    });
     assert_eq!(counts.max(), Some(trial::MAX_TURNS));
 }

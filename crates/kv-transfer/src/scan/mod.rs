@@ -15,7 +15,7 @@ mod reader;
 mod watch;
 
 use fiber_runtime::FiberBuilder;
-use kv_client::{BlockingClerk, Clerk};
+use kv_client::{Clerk, RuntimeClerk};
 use redis::{Value as Reply, cmd};
 
 use crate::load::{Expiry, Loaded, Loader, Policy, Preflight, Size};
@@ -39,7 +39,7 @@ const BEFORE_RETRY: &str = "Before another import, remove the keys of this one";
 /// # Errors
 /// Why it stopped. A change of the source after the first write is a shortfall instead.
 pub fn import_server(
-    clerk: &BlockingClerk,
+    clerk: &RuntimeClerk,
     address: ServerAddress,
     only_source: bool,
     policy: Policy,

@@ -188,7 +188,8 @@ fn in_simulation(test: impl FnOnce() + Copy + Send + 'static) {
 fn simulate(seed: u64, test: impl FnOnce() + Send + 'static) -> u64 {
     let run = move || {
         // Simulations on other threads share the locks of statics, such as the table of commands.
-        let sim = Sim::new(seed).hooks(false).stack_size(Settings::default().stack_bytes);
+        // SAFETY: no fiber waits while it uses a thread-local.
+        let sim = unsafe { Sim::with_seed(seed) }.hooks(false).stack_size(Settings::default().stack_bytes);
         sim.run(|| {
             let watchdog = || {
                 time::sleep(TIME_LIMIT);

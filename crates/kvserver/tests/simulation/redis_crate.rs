@@ -82,6 +82,10 @@ fn count_through_faults() {
 #[test]
 fn increments_survive_faults_and_a_seed_gives_one_trace_in_two_processes() {
     let on_client = || Host::new("client").spawn(count_through_faults).join().unwrap();
-    let run = |seed| simulate_in(Sim::new(seed), on_client).hash;
+    let run = |seed| {
+        // SAFETY: no fiber waits while it uses a thread-local.
+        let sim = unsafe { Sim::with_seed(seed) };
+        simulate_in(sim, on_client).hash
+    };
     assert_same_in_two_processes(|| (0..few_or_all(2, 20)).map(run).collect::<Vec<_>>());
 }

@@ -23,7 +23,9 @@ pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(60);
 /// reply that a node has sent has arrived.
 pub(crate) fn simulate(seed: u64, body: impl FnOnce() + Send) -> Trace {
     // Simulations on other threads share the locks of statics, such as the table of commands.
-    simulate_in(Sim::new(seed).hooks(false), body)
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let sim = unsafe { Sim::with_seed(seed) };
+    simulate_in(sim.hooks(false), body)
 }
 
 /// Runs `body` in `sim`, as [`simulate`] does. With hooks, no other test may run in the process.

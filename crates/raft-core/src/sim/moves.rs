@@ -50,15 +50,15 @@ impl<M: SimMachine> SimCluster<M> {
 
 #[cfg(test)]
 mod tests {
-    use fiber_runtime::sim::Sim;
 
     use super::*;
     use crate::sim::cluster::Options;
     use crate::sim::machine::ListMachine;
+    use crate::testing::simulation;
 
     #[test]
     fn a_node_that_has_moved_hears_no_leader_until_its_address_is_learnt() {
-        Sim::new(1).run(|| {
+        simulation(1).run(|| {
             let cluster = SimCluster::new(Options::calm(3), 1, |_| ListMachine::new(Arc::default()));
             cluster.start_all();
             let all_follow = || {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use fiber_runtime::sim::Sim;
 use fiber_runtime::{spawn, time};
 
 use super::*;
 use crate::client::testing::*;
+use crate::testing::simulation;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -17,7 +17,7 @@ fn numbered(count: u64) -> Vec<Request> {
 #[test]
 fn outcomes_are_in_order_and_no_more_calls_run_than_are_allowed() {
     for seed in 0..20 {
-        Sim::new(seed).run(|| {
+        simulation(seed).run(|| {
             let fake = Fake::new(|call, request| {
                 if call % 10 == 3 {
                     return Err(overloaded());
@@ -40,7 +40,7 @@ fn outcomes_are_in_order_and_no_more_calls_run_than_are_allowed() {
 
 #[test]
 fn slow_call_holds_up_none_behind_it() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let slow_first =
             |call, request: &Request| echo_after(millis(if call == 0 { 100 } else { 1 }), request);
         let fake = Fake::new(slow_first);
@@ -54,7 +54,7 @@ fn slow_call_holds_up_none_behind_it() {
 
 #[test]
 fn first_error_ends_the_batch_and_cancels_what_runs() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let fake = Fake::new(|call, request| {
             if call == 2 {
                 time::sleep(millis(10));
@@ -73,7 +73,7 @@ fn first_error_ends_the_batch_and_cancels_what_runs() {
 
 #[test]
 fn deadline_of_a_batch_holds_for_each_of_its_calls() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let fake = Fake::new(|_, request| echo_after(millis(40), request));
         let began = time::now();
         let batch = Batch::new().concurrency(1).deadline(began + millis(100));
@@ -87,7 +87,7 @@ fn deadline_of_a_batch_holds_for_each_of_its_calls() {
 
 #[test]
 fn batch_of_nothing_is_nothing() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let fake = Fake::new(|_, request| echo(request));
         assert_eq!(Batch::new().all(&fake, []), []);
         assert_eq!(Batch::new().first_error(&fake, []), Ok(Vec::new()));
@@ -96,7 +96,7 @@ fn batch_of_nothing_is_nothing() {
 
 #[test]
 fn batch_that_is_cancelled_cancels_its_calls() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let fake = Fake::new(|_, request| echo_after(SECOND, request));
         let batch = spawn({
             let fake = fake.clone();
@@ -114,7 +114,7 @@ fn batch_that_is_cancelled_cancels_its_calls() {
 #[test]
 fn panic_of_a_call_is_the_batches() {
     let panic = std::panic::catch_unwind(|| {
-        Sim::new(1).run(|| {
+        simulation(1).run(|| {
             let fake = Fake::new(|call, request| if call == 1 { panic!("a bug") } else { echo(request) });
             Batch::new().all(&fake, numbered(4))
         })

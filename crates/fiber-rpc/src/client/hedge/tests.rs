@@ -1,11 +1,11 @@
 //! Which calls get a second attempt and when, and which answer counts.
 
-use fiber_runtime::sim::Sim;
 use fiber_runtime::spawn;
 
 use super::*;
 use crate::client::testing::*;
 use crate::status::Status;
+use crate::testing::simulation;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -21,7 +21,7 @@ fn taking(delays: &'static [u64]) -> Fake {
 #[test]
 fn slow_call_is_answered_by_its_second_attempt_and_the_first_is_cancelled() {
     for seed in 0..50 {
-        Sim::new(seed).run(|| {
+        simulation(seed).run(|| {
             let fake = taking(&[500, 5]);
             let hedge = Hedge::new(fake.clone(), fixed(20));
             let began = time::now();
@@ -37,7 +37,7 @@ fn slow_call_is_answered_by_its_second_attempt_and_the_first_is_cancelled() {
 
 #[test]
 fn first_attempt_may_still_win_and_the_second_is_cancelled() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let fake = taking(&[30, 500]);
         let hedge = Hedge::new(fake.clone(), fixed(20));
         let began = time::now();
@@ -51,7 +51,7 @@ fn first_attempt_may_still_win_and_the_second_is_cancelled() {
 
 #[test]
 fn fast_calls_and_requests_that_are_not_idempotent_are_made_once() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let fake = taking(&[10, 500]);
         let hedge = Hedge::new(fake.clone(), fixed(20));
         hedge.unary(idempotent("x", SECOND)).unwrap();
@@ -62,7 +62,7 @@ fn fast_calls_and_requests_that_are_not_idempotent_are_made_once() {
 
 #[test]
 fn passing_failure_is_no_answer_while_the_other_attempt_goes_on() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         // One of the two attempts, in turn, loses its connection while the other is in flight.
         for failing in [0, 1] {
             let fake = Fake::new(move |call, request| {
@@ -81,7 +81,7 @@ fn passing_failure_is_no_answer_while_the_other_attempt_goes_on() {
 
 #[test]
 fn permanent_failure_is_an_answer() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let refusal = || CallError::Remote(Status::application("no"));
         let fake = Fake::new(
             move |call, request| {
@@ -97,7 +97,7 @@ fn permanent_failure_is_an_answer() {
 
 #[test]
 fn two_failures_are_a_failure() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let fake = Fake::new(|_, _| {
             time::sleep(millis(50));
             Err(lost())
@@ -110,7 +110,7 @@ fn two_failures_are_a_failure() {
 
 #[test]
 fn deadline_holds_for_both_attempts() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let fake = taking(&[5000, 5000]);
         let hedge = Hedge::new(fake.clone(), fixed(20));
         let began = time::now();
@@ -126,7 +126,7 @@ fn deadline_holds_for_both_attempts() {
 
 #[test]
 fn when_everything_is_slow_the_budget_bounds_the_second_attempts() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let fake = Fake::new(|_, request| echo_after(millis(100), request));
         let budget = BudgetConfig { share: 0.1, min_per_second: 0.0, burst: 10 };
         let hedge = Hedge::new(fake.clone(), HedgeConfig { budget, ..fixed(20) });
@@ -141,7 +141,7 @@ fn when_everything_is_slow_the_budget_bounds_the_second_attempts() {
 
 #[test]
 fn observed_delay_is_where_most_calls_have_ended_and_is_unknown_at_first() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         // One call in fifty takes half a second, the others 10 ms.
         let fake = Fake::new(|call, request| {
             echo_after(if call % 50 == 49 { millis(500) } else { millis(10) }, request)
@@ -169,7 +169,7 @@ fn observed_delay_is_where_most_calls_have_ended_and_is_unknown_at_first() {
 
 #[test]
 fn call_that_is_itself_cancelled_cancels_both_attempts() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let fake = taking(&[5000, 5000]);
         let hedge = Hedge::new(fake.clone(), fixed(20));
         let caller = spawn(move || hedge.unary(idempotent("x", SECOND)));

@@ -1,11 +1,11 @@
 //! Which calls are repeated, how often and when, and what ends the repetitions.
 
-use fiber_runtime::sim::Sim;
 use fiber_runtime::sync::Mutex;
 
 use super::*;
 use crate::client::testing::*;
 use crate::status::Status;
+use crate::testing::simulation;
 
 /// Fails the first `times` calls with `error`, then answers.
 fn failing(times: usize, error: CallError) -> Fake {
@@ -20,7 +20,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn call_that_was_not_executed_is_made_again() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let full = CallError::NotSent { peer: peer(1), reason: NotSent::PoolFull { waiting: 7 } };
         for error in [disconnected(), overloaded(), full] {
             let fake = failing(2, error);
@@ -35,7 +35,7 @@ fn call_that_was_not_executed_is_made_again() {
 
 #[test]
 fn call_of_unknown_outcome_is_made_again_only_if_it_is_idempotent() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let error = || CallError::Remote(Status::new(Code::Unavailable, "the service was at it"));
         for error in [lost(), error()] {
             let fake = failing(1, error.clone());
@@ -53,7 +53,7 @@ fn call_of_unknown_outcome_is_made_again_only_if_it_is_idempotent() {
 
 #[test]
 fn failure_that_would_come_again_is_not_waited_out() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let not_sent = |reason| CallError::NotSent { peer: peer(1), reason };
         let errors = [
             CallError::Remote(Status::application("no")),
@@ -75,7 +75,7 @@ fn failure_that_would_come_again_is_not_waited_out() {
 
 #[test]
 fn attempts_have_a_limit_and_the_last_failure_is_the_calls() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let fake = failing(usize::MAX, overloaded());
         let retry = Retry::new(fake.clone(), config(4));
         assert_eq!(retry.unary(request("x", SECOND)).unwrap_err(), overloaded());
@@ -89,7 +89,7 @@ fn attempts_have_a_limit_and_the_last_failure_is_the_calls() {
 #[test]
 fn delays_grow_and_follow_from_the_seed() {
     let delays = |seed| {
-        Sim::new(seed).run(|| {
+        simulation(seed).run(|| {
             let times = Arc::new(Mutex::new(Vec::new()));
             let fake = Fake::new({
                 let times = Arc::clone(&times);
@@ -117,7 +117,7 @@ fn delays_grow_and_follow_from_the_seed() {
 
 #[test]
 fn no_attempt_begins_after_the_deadline_and_no_caller_waits_for_one() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let backoff = BackoffConfig { initial: millis(100), max: millis(100) };
         let fake = failing(usize::MAX, disconnected());
         let retry = Retry::new(fake.clone(), RetryConfig { backoff, ..config(100) });
@@ -134,7 +134,7 @@ fn no_attempt_begins_after_the_deadline_and_no_caller_waits_for_one() {
 
 #[test]
 fn dead_server_sees_no_more_than_the_budget_allows() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let fake = failing(usize::MAX, overloaded());
         let budget = BudgetConfig { share: 0.1, min_per_second: 0.0, burst: 10 };
         let retry = Retry::new(fake.clone(), RetryConfig { budget, ..config(3) });
@@ -149,7 +149,7 @@ fn dead_server_sees_no_more_than_the_budget_allows() {
 
 #[test]
 fn server_learns_which_attempt_a_call_is_and_the_rest_stays_as_it_was() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let fake = Fake::new({
             let seen = Arc::clone(&seen);
@@ -173,7 +173,7 @@ fn server_learns_which_attempt_a_call_is_and_the_rest_stays_as_it_was() {
 
 #[test]
 fn attempt_that_hangs_is_given_up_for_another_one_if_the_request_is_idempotent() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let hang_once = || {
             Fake::new(|call, request| {
                 echo_after(if call == 0 { Duration::from_secs(3600) } else { millis(5) }, request)
@@ -195,7 +195,7 @@ fn attempt_that_hangs_is_given_up_for_another_one_if_the_request_is_idempotent()
 
 #[test]
 fn attempts_of_a_call_share_the_list_of_peers_tried() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let fake = Fake::new(|call, request| {
             let tried = request.options.tried.as_ref().expect("retries keep the list");
             assert_eq!(tried.peers().len(), call);

@@ -323,7 +323,7 @@ fn a_plain_thread_runs_the_call_itself() {
 
 #[test]
 fn a_simulation_runs_the_call_itself() {
-    crate::sim::Sim::new(1).run(|| {
+    crate::testing::simulation(1).run(|| {
         let me = std::thread::current().id();
         assert_eq!(offload(|| std::thread::current().id()), me);
         time::sleep(Duration::from_secs(1));

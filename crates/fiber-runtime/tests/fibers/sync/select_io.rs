@@ -12,7 +12,7 @@ use crate::common::{in_millis, on_fibers};
 use fiber_runtime::net::{TcpListener, TcpStream, UnixStream};
 use fiber_runtime::sync::channel::bounded;
 use fiber_runtime::sync::select::{self, Operation, Order, Selectable};
-use fiber_runtime::{Elapsed, Runtime, select, sim, spawn, spawn_local, time, with_timeout, yield_now};
+use fiber_runtime::{Elapsed, Runtime, select, spawn, spawn_local, time, with_timeout, yield_now};
 
 /// What woke a select that waits for a socket, a channel and a long time.
 fn wait_for_either(kind: usize) -> &'static str {
@@ -191,7 +191,7 @@ fn a_cancelled_select_lets_go_of_its_descriptor() {
 #[test]
 fn a_simulation_refuses_to_wait_for_descriptors() {
     let (mine, _theirs) = StdStream::pair().unwrap();
-    let refused = sim::Sim::new(1).run(move || {
+    let refused = crate::common::simulation(1).run(move || {
         select! {
             ready = readable(mine) => ready.map_err(|error| error.kind()),
             after(Duration::from_secs(1)) => Ok(()),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::common::storm::{dawdle, random, under_many_schedules, with_cancellation};
 use fiber_runtime::sync::channel::{bounded, unbounded};
 use fiber_runtime::sync::{Barrier, Notify, OnceCell, broadcast, watch};
-use fiber_runtime::{select, sim, spawn_local, time};
+use fiber_runtime::{select, spawn_local, time};
 
 fn soon() -> Duration {
     Duration::from_micros(random(60))
@@ -274,7 +274,7 @@ fn watchers_see_the_last_value_and_listeners_account_for_every_one() {
 #[test]
 fn the_choice_follows_from_the_seed() {
     let run = |seed| {
-        let simulation = sim::Sim::new(seed);
+        let simulation = crate::common::simulation(seed);
         let choices = simulation.run(|| {
             let (one, first) = unbounded();
             let (two, second) = unbounded();

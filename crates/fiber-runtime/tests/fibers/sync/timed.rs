@@ -4,8 +4,7 @@
 use std::sync::Arc;
 use std::thread;
 
-use crate::common::{in_millis, on_fibers, runtime};
-use fiber_runtime::sim::Sim;
+use crate::common::{in_millis, on_fibers, runtime, simulation};
 use fiber_runtime::sync::{Condvar, Mutex, RwLock, Semaphore};
 use fiber_runtime::{spawn_local, time, yield_now};
 
@@ -80,7 +79,7 @@ fn mutex_turn_of_one_whose_deadline_has_passed_is_not_lost() {
 
 #[test]
 fn readers_behind_a_writer_that_gave_up_get_in() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let lock = Arc::new(RwLock::new(5));
         let reading = lock.read();
         let writer = {
@@ -98,7 +97,7 @@ fn readers_behind_a_writer_that_gave_up_get_in() {
 
 #[test]
 fn small_requests_behind_a_large_one_that_gave_up_get_in() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let semaphore = Arc::new(Semaphore::new(2));
         let held = semaphore.acquire();
         let large = {

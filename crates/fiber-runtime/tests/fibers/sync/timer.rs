@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::common::{TIMEOUT, in_millis, on_fibers, wait_for};
-use fiber_runtime::sim::Sim;
+use crate::common::{TIMEOUT, in_millis, on_fibers, simulation, wait_for};
 use fiber_runtime::sync::{channel, oneshot};
 use fiber_runtime::{
     Handle, IoManager, Wake, park, park_until, spawn, spawn_local, spawn_on, time, yield_now,
@@ -42,7 +41,7 @@ fn no_sleep_is_short_whatever_its_length() {
 
 #[test]
 fn deadlines_of_one_worker_pass_in_their_order_not_in_that_of_arming() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let began = time::now();
         let order = Rc::new(RefCell::new(Vec::new()));
         // Far enough apart that the clock's ticks do not put two together.
@@ -177,7 +176,7 @@ fn a_worker_that_is_never_idle_keeps_its_deadlines() {
 
 #[test]
 fn a_fiber_that_is_cancelled_in_its_sleep_leaves_no_timer() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let sleepers: Vec<_> =
             (0..100).map(|_| spawn_local(|| time::sleep(Duration::from_secs(60)))).collect();
         time::sleep(Duration::from_millis(1));

@@ -1,13 +1,11 @@
 //! Waits for a lock in a simulation.
 
-use fiber_runtime::sim;
-
 use super::*;
 
 #[test]
 fn a_simulated_fiber_waits_for_a_lock_in_virtual_time() {
     for seed in 0..20 {
-        sim::Sim::new(seed).real_std().run(|| {
+        crate::common::simulation(seed).real_std().run(|| {
             let start = (Instant::now(), time::now());
             let shared = Arc::new((Mutex::new(0), Condvar::new()));
             let fibers: Vec<_> = (0..5)
@@ -85,7 +83,7 @@ fn a_simulated_fiber_that_wants_a_lock_of_a_thread_outside_waits_for_it_as_if_no
             })
         };
         held.wait();
-        let order = sim::Sim::new(3).run(move || {
+        let order = crate::common::simulation(3).run(move || {
             let order = Arc::new(Mutex::new(Vec::new()));
             let fibers: Vec<_> = (0..10)
                 .map(|at| {
@@ -125,7 +123,7 @@ fn a_simulated_fiber_that_unwinds_waits_for_a_lock_of_a_thread_outside() {
         })
     };
     held.wait();
-    sim::Sim::new(1).run(move || {
+    crate::common::simulation(1).run(move || {
         let caught = std::panic::catch_unwind(|| {
             let _at_end = AtEnd(|| *lock.lock().unwrap() += 1);
             std::panic::panic_any("on purpose");

@@ -3,10 +3,11 @@
 use std::io::Write;
 
 use fiber_runtime::net::TcpSocket;
-use fiber_runtime::sim::{explore, network};
+use fiber_runtime::sim::network;
 use fiber_runtime::time;
 
 use super::*;
+use crate::common::explore;
 
 /// Returns a pair with "sent" in the client's receive buffer, and "kept" in the server's queue.
 fn stalled_pair() -> Pair {

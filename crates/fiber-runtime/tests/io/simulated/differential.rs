@@ -4,8 +4,9 @@ use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::time::{Duration, Instant};
 
+use crate::common::simulation;
 use fiber_runtime::net::{TcpListener, TcpStream};
-use fiber_runtime::sim::{Sim, network};
+use fiber_runtime::sim::network;
 use fiber_runtime::{random, select};
 
 const SCRIPTS: u64 = 1000;
@@ -88,7 +89,7 @@ fn draw_call() -> Call {
 fn simulated_tcp_answers_as_linux_does() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     for seed in 0..SCRIPTS {
-        let (script, expected) = Sim::new(seed).run(|| {
+        let (script, expected) = simulation(seed).run(|| {
             network::set_latency(Duration::ZERO..=Duration::ZERO);
             let mut ends = Ends::new(&TcpListener::bind("127.0.0.1:0").unwrap());
             let script = [(); STEPS].map(|()| (random() as usize % 2, draw_call()));

@@ -3,12 +3,13 @@
 use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use fiber_runtime::sim::{Group, Sim, explore, network};
+use fiber_runtime::sim::{Group, network};
 use fiber_runtime::{
     FiberBuilder, Handle, JoinError, offload, park, random, shielded, spawn, time, with_timeout,
 };
 
 use super::*;
+use crate::common::{explore, simulation};
 
 /// A value whose destructor takes time, and tries to reach others.
 struct LastWords(TcpStream);
@@ -34,7 +35,7 @@ fn park_with(host: &Host, stream: &TcpStream) {
 
 #[test]
 fn children_inherit_the_host() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let host = Host::new("one");
         let handle = Handle::current();
         let children = on(&host, move || {
@@ -145,7 +146,7 @@ fn no_fiber_of_a_frozen_host_goes_on_when_it_ends() {
 #[test]
 #[should_panic = "fibers of host stubborn do not end"]
 fn crash_names_the_fibers_that_do_not_end() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let host = Host::new("stubborn");
         host.spawn(|| shielded(|| time::sleep(86_400 * SECOND))).detach();
         time::sleep(SECOND);
@@ -156,7 +157,7 @@ fn crash_names_the_fibers_that_do_not_end() {
 #[test]
 fn each_host_has_its_own_date() {
     let seconds = || time::date().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let host = Host::new("late");
         host.set_date(UNIX_EPOCH + 100 * SECOND);
         time::sleep(5 * SECOND);
@@ -171,7 +172,7 @@ fn each_host_has_its_own_date() {
 #[test]
 fn drift_changes_the_clocks_and_the_timers_that_are_armed() {
     for (drift, virtual_millis) in [(1_000_000, 6000), (-500_000, 18_000)] {
-        Sim::new(1).run(|| {
+        simulation(1).run(|| {
             let host = Host::new("drifting");
             let began = time::now();
             let date = time::date();
@@ -195,18 +196,18 @@ fn offload_takes_time_only_on_a_host() {
         offload(|| ());
         time::now() > began
     };
-    assert_eq!(Sim::new(1).run(|| [takes_time(), on(&Host::new("one"), takes_time)]), [false, true]);
+    assert_eq!(simulation(1).run(|| [takes_time(), on(&Host::new("one"), takes_time)]), [false, true]);
 }
 
 #[test]
 fn random_follows_the_seed_only_in_a_simulation() {
-    assert_eq!(Sim::new(1).run(random), Sim::new(1).run(fiber_runtime::sim::random_u64));
-    assert_ne!(Sim::new(1).run(random), Sim::new(2).run(random));
+    assert_eq!(simulation(1).run(random), simulation(1).run(fiber_runtime::sim::random_u64));
+    assert_ne!(simulation(1).run(random), simulation(2).run(random));
     let [one, other] = [(); 2].map(|()| std::thread::spawn(random).join().unwrap());
     assert_ne!(one, other);
 }
 
 #[test]
 fn simulation_has_a_stop_token() {
-    assert!(!Sim::new(1).run(|| Handle::current().stop_token().is_cancelled()));
+    assert!(!simulation(1).run(|| Handle::current().stop_token().is_cancelled()));
 }

@@ -4,14 +4,15 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use fiber_runtime::net::{lookup, lookup_until};
-use fiber_runtime::sim::{Host, Sim, network};
+use fiber_runtime::sim::{Host, network};
 use fiber_runtime::{spawn, time};
 
 use super::{SECOND, on};
+use crate::common::simulation;
 
 /// Runs `body` on a host whose lookups take `delay`.
 fn with_lookup_time(delay: Duration, body: fn()) {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let [client, _server] = ["client", "server"].map(Host::new);
         network::set_lookup_time(&client, delay);
         on(&client, body);
@@ -70,7 +71,7 @@ fn only_a_slow_answer_is_reused_and_for_as_long_as_it_took() {
 
 #[test]
 fn a_restarted_host_has_no_answers() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let [client, _server] = ["client", "server"].map(Host::new);
         network::set_lookup_time(&client, 5 * SECOND);
         on(&client, || give_up_after(SECOND));

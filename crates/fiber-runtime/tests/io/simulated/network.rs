@@ -3,10 +3,11 @@
 use std::io::Write;
 use std::net::SocketAddr;
 
-use fiber_runtime::sim::{explore, network};
+use fiber_runtime::sim::network;
 use fiber_runtime::time;
 
 use super::*;
+use crate::common::explore;
 
 #[test]
 fn each_direction_has_its_latency() {

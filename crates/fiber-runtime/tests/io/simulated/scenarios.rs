@@ -7,12 +7,11 @@ use std::net::{Ipv4Addr, Shutdown, SocketAddr};
 use std::time::Duration;
 
 use fiber_runtime::net::{TcpListener, TcpSocket, TcpStream};
-use fiber_runtime::sim::explore;
 use fiber_runtime::time;
 use libc::{EADDRINUSE, EADDRNOTAVAIL, ECONNREFUSED, ECONNRESET, EPIPE};
 
 use self::{End::*, Outcome::*, Reuse::*, Step::*};
-use crate::common::TIMEOUT;
+use crate::common::{TIMEOUT, explore};
 
 /// Each row has a name, the listener's option, the steps, and the outcomes of the steps that have
 /// one. A scenario begins with a listener and one accepted connection.

@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 
 use fiber_runtime::net::{Acceptor, TcpSocket, UdpSocket, UnixDatagram, UnixStream, lookup};
-use fiber_runtime::sim::{Sim, explore, network};
+use fiber_runtime::sim::network;
 use fiber_runtime::{Cancelled, no_yield, random, select, spawn, time, with_timeout};
 
 use super::*;
+use crate::common::{explore, simulation};
 
 #[test]
 fn bytes_arrive_in_order_through_small_buffers() {
@@ -32,7 +33,7 @@ fn bytes_arrive_in_order_through_small_buffers() {
 
 #[test]
 fn some_vectored_writes_and_reads_are_short() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         network::set_latency(Duration::ZERO..=Duration::ZERO);
         let Pair { mut near, mut far, .. } = pair();
         let mut counts = Vec::new();
@@ -56,7 +57,7 @@ fn some_vectored_writes_and_reads_are_short() {
 
 #[test]
 fn without_splits_a_write_arrives_in_one_piece() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         network::set_splits(false);
         let Pair { mut near, mut far, .. } = pair();
         for _ in 0..100 {
@@ -110,7 +111,7 @@ fn deadline_and_cancellation_end_a_wait() {
 
 #[test]
 fn fiber_that_holds_its_worker_receives_bytes_in_flight() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let Pair { mut near, mut far, .. } = pair();
         near.write_all(b"x").unwrap();
         assert_eq!(no_yield(|| far.read(&mut [0]).unwrap()), 1);
@@ -119,7 +120,7 @@ fn fiber_that_holds_its_worker_receives_bytes_in_flight() {
 
 #[test]
 fn each_host_has_its_own_addresses_and_ports() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let Pair { client, server, listener, near, far } = pair();
         let address = SocketAddr::new(server.ip(), 80);
         assert_eq!(lookup("server", 80).unwrap(), [address]);
@@ -140,7 +141,7 @@ fn each_host_has_its_own_addresses_and_ports() {
 
 #[test]
 fn full_backlog_delays_connects_and_a_closed_listener_resets_them() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let socket = TcpSocket::new_v6().unwrap();
         socket.set_ttl(9).unwrap();
         assert_eq!(socket.ttl().unwrap(), 9);
@@ -159,7 +160,7 @@ fn full_backlog_delays_connects_and_a_closed_listener_resets_them() {
 
 #[test]
 fn other_kinds_of_sockets_are_refused() {
-    let errors = Sim::new(1).run(|| {
+    let errors = simulation(1).run(|| {
         [
             UdpSocket::bind("127.0.0.1:0").err(),
             UnixStream::connect("absent").err(),
@@ -174,13 +175,13 @@ fn other_kinds_of_sockets_are_refused() {
 #[test]
 #[should_panic = "a simulated socket has no file descriptor"]
 fn simulated_socket_has_no_descriptor() {
-    Sim::new(1).run(|| pair().near.as_raw_fd());
+    simulation(1).run(|| pair().near.as_raw_fd());
 }
 
 #[test]
 fn socket_of_another_simulation_reaches_nothing() {
-    let mut old = Sim::new(1).run(pair);
-    Sim::new(1).run(|| {
+    let mut old = simulation(1).run(pair);
+    simulation(1).run(|| {
         let new = pair();
         assert!(old.near.write(b"x").is_err());
         drop(old);
@@ -191,7 +192,7 @@ fn socket_of_another_simulation_reaches_nothing() {
 #[test]
 #[should_panic = "waits: simulated read"]
 fn read_that_nobody_answers_is_a_deadlock() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let mut pair = pair();
         pair.far.set_keepalive(Some((SECOND, SECOND))).unwrap();
         pair.far.read_exact(&mut [0]).unwrap();

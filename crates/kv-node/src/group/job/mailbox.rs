@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn a_fiber_gets_the_value_before_and_during_its_wait() {
-        fiber_runtime::sim::Sim::new(0).run(|| {
+        crate::testing::simulation(0).run(|| {
             let deadline = time::now() + Duration::from_secs(1);
             let (sender, receiver) = new();
             sender.send(1);

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use kv_client::{BlockingClerk, ClerkConfig};
+use kv_client::{ClerkConfig, RuntimeClerk};
 use kv_config::Config;
 use kv_config::{ENVIRONMENT_PREFIX, MAX_NODE_ID, TlsClients, is_secret, local_cluster, look_up};
 use kv_protocol::command::{Member, NodeStatus};
@@ -352,7 +352,8 @@ fn announce(shards: &[Shard], joins: bool, pids: &[u32], stopping: &AtomicBool) 
     let clerk_config = ClerkConfig { attempt_timeout, ..Default::default() };
     let clerk = config.client_tls().map_err(std::io::Error::other).and_then(|tls| {
         let credentials = config.settings.credentials()?;
-        BlockingClerk::with_credentials(endpoints(config), clerk_config, tls, credentials)
+        let runtime = kv_process::runtime::start_for_clerk()?;
+        RuntimeClerk::new(runtime, endpoints(config), clerk_config, tls, credentials)
     });
     let clerk = match clerk {
         Ok(clerk) => clerk,
@@ -386,7 +387,7 @@ fn endpoints(config: &Config) -> Vec<SocketAddr> {
 /// first. The process ids show that the answers come from these nodes, and not from others at the
 /// same addresses.
 fn await_leader(
-    clerk: &BlockingClerk,
+    clerk: &RuntimeClerk,
     shard: &Shard,
     pids: &[u32],
     stopping: &AtomicBool,

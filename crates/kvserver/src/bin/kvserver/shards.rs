@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kv_client::BlockingClerk;
+use kv_client::RuntimeClerk;
 use kv_config::Config;
 use kv_config::quote;
 use kv_node::auth::machine_secret::MachineSecret;
@@ -121,7 +121,7 @@ fn derive(first: &Shard, number: usize) -> Result<Shard, String> {
 /// with the slots that their operator has given them.
 pub(crate) fn join(
     shards: &[Shard],
-    clerk: &BlockingClerk,
+    clerk: &RuntimeClerk,
     timeout: Duration,
     is_stopping: &dyn Fn() -> bool,
 ) -> Result<(), String> {

@@ -36,8 +36,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::sim::seeds::for_each_seed;
+use crate::testing::simulation;
 use bytes::Bytes;
-use fiber_runtime::sim::Sim;
 use fiber_runtime::time;
 
 use operator::Operator;
@@ -65,7 +65,7 @@ fn no_act_of_an_operator_loses_data_in_silence_or_for_good() {
 
 /// The error reports what the operator has done, and ends with the fault.
 fn simulate(seed: u64) -> Result<(), String> {
-    Sim::new(seed).run(|| {
+    simulation(seed).run(|| {
         let world = World::new(seed);
         let mut operator = Operator::new(Arc::clone(&world), seed);
         let client = fiber_runtime::spawn({

@@ -245,7 +245,7 @@ impl World {
 }
 
 pub(super) fn in_world(body: impl FnOnce(World) + Send + 'static) {
-    Sim::new(1).run(move || body(World::new()));
+    crate::testing::simulation(1).run(move || body(World::new()));
 }
 
 /// Replaces the founders 0 and 1 by the nodes 3 and 4. Node 2 is down and knows nothing of node 4.
@@ -346,7 +346,7 @@ fn a_stranger_does_not_get_the_traffic_of_a_member_that_is_down() {
 
 #[test]
 fn a_cluster_that_gets_its_number_later_is_refused_by_another_one_without_a_restart() {
-    Sim::new(1).run(|| {
+    crate::testing::simulation(1).run(|| {
         let mut world = World::with_logs(Some(0));
         world.wait("a cluster ID", || world.replicas().all(|replica| replica.cluster() != 0).then_some(()));
         world.assert_all_serve();
@@ -398,7 +398,7 @@ fn a_node_that_is_no_member_is_forgotten_when_it_stays_silent() {
 #[test]
 fn every_member_serves_after_any_changes_that_it_has_missed() {
     for_each_seed(few_or_all(1, 6), |seed| {
-        Sim::new(seed).run(move || {
+        crate::testing::simulation(seed).run(move || {
             let (mut world, mut rng) = (World::new(), Rng::new(seed, "addresses"));
             // The first change needs an answer of every member.
             world.record(0, false);

@@ -66,7 +66,7 @@ impl StateMachine for InPlace {
 
 #[test]
 fn the_state_machine_of_the_leader_gets_runs_of_the_very_bytes_that_were_appended() {
-    Sim::new(43).run(|| {
+    crate::testing::simulation(43).run(|| {
         let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");
         let transport = Arc::new(End(Arc::default()));
         let replica = Replica::start(config, InPlace, Arc::new(SimDisk::new(43)), transport).unwrap();

@@ -132,7 +132,7 @@ fn many_clients_share_writes_and_syncs() {
 #[test]
 fn equal_seeds_give_equal_runs() {
     let run = |seed: u64| {
-        let sim = Sim::new(seed);
+        let sim = crate::testing::simulation(seed);
         let lines = sim.run(move || {
             let mut cluster = Cluster::new(seed, plain);
             for value in 0..10 {
@@ -232,7 +232,7 @@ fn messages_beyond_the_queue_are_dropped_and_counted() {
 
 #[test]
 fn a_cluster_of_one_confirms_reads_that_come_with_a_tick() {
-    Sim::new(9).run(|| {
+    crate::testing::simulation(9).run(|| {
         let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");
         let tick = config.tick;
         let (disk, net) = (Arc::new(SimDisk::new(9)), Arc::new(End(Arc::default())));
@@ -268,7 +268,7 @@ impl StateMachine for Clocked {
 
 #[test]
 fn a_long_batch_lets_other_fibers_run_in_between() {
-    Sim::new(10).run(|| {
+    crate::testing::simulation(10).run(|| {
         let turns = Arc::new(std::sync::atomic::AtomicU64::new(0));
         let counter = turns.clone();
         let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");

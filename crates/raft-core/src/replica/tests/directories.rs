@@ -38,7 +38,7 @@ fn an_empty_disk_and_a_lagging_node_wait_for_the_node_that_has_the_commands() {
 
 #[test]
 fn a_founder_that_died_before_the_upgrade_from_0_6_is_replaced() {
-    Sim::new(1).run(|| {
+    crate::testing::simulation(1).run(|| {
         let mut world = World::with_logs(Some(0));
         world.crash(2);
         world.add(3, true);

@@ -67,7 +67,7 @@ fn add(disk: &SimDisk, stored: &Stored, count: usize) -> Result<Stored, ReplicaE
 
 #[test]
 fn a_start_goes_on_after_the_durable_index() {
-    Sim::new(41).run(|| {
+    crate::testing::simulation(41).run(|| {
         let disk = SimDisk::new(41);
         let early = add(&disk, &Stored::default(), 3).unwrap();
         let middle = add(&disk, &early, 9).unwrap();
@@ -83,7 +83,7 @@ fn a_start_goes_on_after_the_durable_index() {
 
 #[test]
 fn a_state_that_is_ahead_of_the_log_is_refused() {
-    Sim::new(42).run(|| {
+    crate::testing::simulation(42).run(|| {
         let stored = add(&SimDisk::new(42), &Stored::default(), 3).unwrap();
         let error = add(&SimDisk::new(43), &stored, 0).unwrap_err();
         assert!(error.to_string().contains("the log ends at entry 0"), "{error}");

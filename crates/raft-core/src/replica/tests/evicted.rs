@@ -214,7 +214,7 @@ fn exceed_tail(cluster: &Cluster, leader: usize) {
 
 #[test]
 fn the_only_member_keeps_no_trailing_entries_on_disk() {
-    Sim::new(10).run(|| {
+    crate::testing::simulation(10).run(|| {
         let cluster = Cluster::with(10, 1, 1, plain);
         exceed_tail(&cluster, cluster.leader());
         let replica = cluster.replica(0);

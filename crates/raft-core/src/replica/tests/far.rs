@@ -13,7 +13,7 @@ fn far_cluster(seed: u64, voters: usize, all: usize, round_trip: Duration) -> Cl
 
 /// Returns the time from cutting off the leader to the next write, and the terms that it took.
 fn fail_over(seed: u64, nodes: usize, round_trip: Duration) -> (Duration, u64) {
-    Sim::new(seed).run(move || {
+    crate::testing::simulation(seed).run(move || {
         let cluster = far_cluster(seed, nodes, nodes, round_trip);
         let leader = cluster.leader();
         cluster.propose(leader, &[1]).unwrap();
@@ -40,7 +40,7 @@ fn a_new_leader_writes_within_six_round_trips_and_mostly_in_the_next_term() {
 
 #[test]
 fn a_far_learner_is_promoted_and_gets_the_leadership_by_its_priority() {
-    Sim::new(1).run(|| {
+    crate::testing::simulation(1).run(|| {
         let cluster = far_cluster(1, 2, 3, Duration::from_millis(400));
         let replica = cluster.replica(cluster.leader()).clone();
         let add = |members: &mut Membership| {
@@ -64,7 +64,7 @@ fn a_far_learner_is_promoted_and_gets_the_leadership_by_its_priority() {
 /// Sends a snapshot of 240 chunks to a node that starts after `prepare`. Returns the round trips
 /// and the chunks that it took.
 fn send_snapshot(prepare: fn(&Cluster, NodeId)) -> (u128, u64) {
-    Sim::new(2).run(move || {
+    crate::testing::simulation(2).run(move || {
         let mut cluster = far_cluster(2, 3, 3, Duration::from_millis(50));
         let leader = cluster.leader();
         let away = (leader + 1) % 3;

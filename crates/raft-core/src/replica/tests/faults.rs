@@ -45,7 +45,7 @@ fn nothing_is_acknowledged_before_it_is_durable_on_a_majority() {
 /// As after a return to an older release.
 #[test]
 fn a_command_that_only_a_newer_program_knows_stops_the_node_and_stays_in_the_log() {
-    Sim::new(12).run(|| {
+    crate::testing::simulation(12).run(|| {
         let disk = SimDisk::new(12);
         let start = |is_newer| {
             let ledger = Ledger { is_newer, ..Ledger::default() };
@@ -79,7 +79,7 @@ fn a_command_that_only_a_newer_program_knows_stops_the_node_and_stays_in_the_log
 
 #[test]
 fn a_cluster_of_one_acknowledges_only_durable_commands() {
-    Sim::new(11).run(|| {
+    crate::testing::simulation(11).run(|| {
         let mut disk = SimDisk::new(11);
         disk.set_sync_latency(Duration::from_millis(5), Duration::from_millis(20));
         for value in 0..12 {
@@ -340,7 +340,7 @@ fn a_log_that_has_lost_its_end_is_damaged_after_a_stop_and_soon_after_a_write() 
 
 #[test]
 fn a_lone_node_serves_right_after_its_replay() {
-    Sim::new(1).run(|| {
+    crate::testing::simulation(1).run(|| {
         let mut cluster = Cluster::with(1, 1, 1, |config| config.core.election_ticks = 500);
         for replay in [Duration::ZERO, Duration::from_secs(2)] {
             let began = time::now();

@@ -53,7 +53,7 @@ fn a_leader_whose_links_pass_only_short_messages_steps_down_and_stays_back_until
     type IsHit = fn(u64, u64) -> bool;
     let directions: [IsHit; 3] = [|from, _| from == 0, |_, to| to == 0, |from, to| from == 0 || to == 0];
     for (seed, (is_hit, nodes)) in (0..).zip(directions.into_iter().flat_map(|it| [(it, 3), (it, 5)])) {
-        Sim::new(seed).run(move || {
+        crate::testing::simulation(seed).run(move || {
             let cluster = Cluster::with(seed, nodes, nodes, plain);
             prefer(&cluster, 0);
             limit(&cluster, 1400, is_hit);
@@ -131,7 +131,7 @@ fn a_large_trial_that_has_passed_hides_no_later_fault() {
 
 #[test]
 fn three_of_five_serve_within_the_bound_if_the_two_impaired_ones_lead_in_turn() {
-    Sim::new(10).run(|| {
+    crate::testing::simulation(10).run(|| {
         let cluster = Cluster::with(10, 5, 5, plain);
         prefer(&cluster, 0);
         limit(&cluster, 1400, |from, _| from <= 1);

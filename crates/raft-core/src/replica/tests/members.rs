@@ -13,7 +13,7 @@ fn simulate_with(seed: u64, founders: usize, all: usize, body: impl FnOnce(Clust
         config.core.trailing_entries = 20;
         config.chunk_bytes = 2000;
     };
-    Sim::new(seed).run(move || body(Cluster::with(seed, founders, all, tune)));
+    crate::testing::simulation(seed).run(move || body(Cluster::with(seed, founders, all, tune)));
 }
 
 /// Makes these nodes the members: new ones as learners that are promoted when they have caught up.

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fiber_runtime::sim::{self, Group, Sim};
+use fiber_runtime::sim::{self, Group};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 
@@ -35,6 +35,7 @@ use super::*;
 use crate::core::{Body, EntryId, Index, Message, NodeId, PROTOCOL, Role};
 use crate::sim::SimDisk;
 use crate::snapshot::{ChunkRefusal, SnapshotAck, SnapshotChunk};
+use crate::testing::simulation;
 
 /// Every command, with its position.
 type Lines = Arc<Vec<(EntryId, Bytes)>>;
@@ -456,7 +457,7 @@ impl Cluster {
 }
 
 fn simulate(seed: u64, tune: fn(&mut ReplicaConfig), body: impl FnOnce(Cluster) + Send + 'static) {
-    Sim::new(seed).run(move || body(Cluster::new(seed, tune)));
+    simulation(seed).run(move || body(Cluster::new(seed, tune)));
 }
 
 fn plain(_: &mut ReplicaConfig) {}

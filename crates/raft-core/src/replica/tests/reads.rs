@@ -9,7 +9,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(80);
 
 /// Runs `body` on a cluster with far links, and passes the leader and a follower.
 fn far(seed: u64, voters: usize, all: usize, body: impl FnOnce(&mut Cluster, usize, usize) + Send + 'static) {
-    Sim::new(seed).run(move || {
+    crate::testing::simulation(seed).run(move || {
         let mut cluster = Cluster::with(seed, voters, all, plain);
         cluster.net.distance.lock(|distance| *distance = ROUND_TRIP / 2);
         let leader = cluster.leader();
@@ -190,7 +190,7 @@ fn zones_are_recorded_only_when_all_members_know_them() {
 
 /// Runs `body` on five near nodes, and passes the leader, which has a lease, and a follower.
 fn leased(seed: u64, body: impl FnOnce(&Cluster, usize, usize) + Send + 'static) {
-    Sim::new(seed).run(move || {
+    crate::testing::simulation(seed).run(move || {
         let mut cluster = Cluster::with(seed, 5, 5, plain);
         cluster.net.has_leases.lock(|has| *has = true);
         (0..5).for_each(|node| cluster.crash(node));

@@ -247,7 +247,7 @@ fn propose(nodes: &[RpcNode], value: u64) {
 fn send_a_snapshot<D: Disk>(disks: [D; 3], tune: fn(&mut ReplicaConfig)) {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().to_owned();
-    Sim::new(1).run(move || {
+    crate::testing::simulation(1).run(move || {
         let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
         let start = |id, disk| RpcNode::start(&addresses, id, disk, &dir, tune);
         let [first, second, third] = disks.map(Arc::new);
@@ -277,7 +277,7 @@ fn send_a_snapshot<D: Disk>(disks: [D; 3], tune: fn(&mut ReplicaConfig)) {
 fn large_entries_among_small_ones_are_sent_once() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().to_owned();
-    Sim::new(1).run(move || {
+    crate::testing::simulation(1).run(move || {
         let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
         let nodes: Vec<_> =
             (0..3).map(|id| RpcNode::start(&addresses, id, Arc::new(RealDisk), &dir, |_| {})).collect();
@@ -377,7 +377,7 @@ fn frames_that_are_not_for_this_node_are_refused() {
 fn a_node_joins_over_rpc_at_an_address_that_only_the_list_of_members_names() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().to_owned();
-    Sim::new(1).run(move || {
+    crate::testing::simulation(1).run(move || {
         const CLUSTER: u64 = 0xabd;
         let addresses = [free_address(), free_address()];
         let start = |id: u64, peers: BTreeMap<NodeId, _>| {

@@ -45,7 +45,7 @@ fn a_leader_behind_a_narrow_link_gives_way_and_returns_only_after_the_repair() {
     // Writes wait for about a second, or for longer than their deadline.
     // The short appends of many clients go on arriving after the leader has stepped down.
     for (nodes, clients, bytes) in [(3, 4, 24_000), (3, 4, 200_000), (3, 100, 5000), (5, 4, 12_000)] {
-        Sim::new(1).run(move || {
+        crate::testing::simulation(1).run(move || {
             let cluster = Cluster::with(1, nodes, nodes, plain);
             prefer(&cluster, 0);
             narrow(&cluster, &[0], NARROW);

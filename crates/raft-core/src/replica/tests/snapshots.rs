@@ -456,7 +456,7 @@ fn a_start_removes_the_log_that_its_snapshot_covers() {
     use crate::snapshot::SnapshotStore;
     use crate::wal::{Wal, WalConfig, Write};
 
-    Sim::new(31).run(|| {
+    crate::testing::simulation(31).run(|| {
         let disk = Arc::new(SimDisk::new(31));
         let mut config = WalConfig::new(NodeId(0), 1);
         (config.segment_bytes, config.fill_bytes, config.block_bytes) = (4096, 2048, 512);

@@ -1,6 +1,5 @@
 //! Each fault in each method, from seeds, and the cases that must not move the leadership.
 
-use fiber_runtime::sim::Sim;
 use moon_testkit::effort::few_or_all;
 
 use super::*;
@@ -11,6 +10,7 @@ use crate::sim::links::Links;
 use crate::sim::machine::Watched;
 use crate::sim::rng::Rng;
 use crate::sim::seeds::for_each_seed;
+use crate::testing::simulation;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -209,7 +209,7 @@ fn simulate(seed: u64, nodes: usize, body: impl FnOnce(&Run)) {
         config.fill_bytes = 16 << 10;
         config.block_bytes = 512;
     }
-    Sim::new(seed).run(|| {
+    simulation(seed).run(|| {
         let faults = Faults::default();
         let shared = faults.clone();
         let make = move |node| Unreliable { list: ListMachine::default(), node, faults: shared.clone() };

@@ -3,13 +3,13 @@
 use std::io;
 use std::time::Duration;
 
-use fiber_runtime::sim::Sim;
 use fiber_runtime::sync::channel::{self, Receiver, Sender};
 use fiber_runtime::time;
 use moon_testkit::effort::few_or_all;
 
 use super::*;
 use crate::sim::{Shortage, SimFile};
+use crate::testing::simulation;
 use crate::wal::{Disk, WalEvent, WalJob};
 
 /// A little more than the period of the recorder.
@@ -147,7 +147,7 @@ fn a_log_opens_after_a_release_without_the_record_has_continued_it() {
 
 #[test]
 fn the_end_is_recorded_a_second_after_a_batch_and_no_batch_waits_for_that() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let (disk, sync) = (SimDisk::new(1), Duration::from_millis(20));
         // The segment has room for all batches, so no other sync is needed.
         let wide = WalConfig { segment_bytes: 128 << 10, fill_bytes: 128 << 10, ..config() };
@@ -170,7 +170,7 @@ fn the_end_is_recorded_a_second_after_a_batch_and_no_batch_waits_for_that() {
 #[test]
 fn a_record_without_room_stops_nothing_and_follows_when_there_is_room() {
     for shortage in [Shortage::CopyOnWrite, Shortage::Quota, Shortage::Inodes] {
-        Sim::new(1).run(move || {
+        simulation(1).run(move || {
             let disk = SimDisk::new(1);
             let writer = start(&disk);
             persist(&writer, vote(1, 1, 0));
@@ -187,7 +187,7 @@ fn a_record_without_room_stops_nothing_and_follows_when_there_is_room() {
 
 #[test]
 fn a_failed_sync_of_the_record_fails_the_log() {
-    Sim::new(1).run(|| {
+    simulation(1).run(|| {
         let disk = SimDisk::new(1);
         let writer = start(&disk);
         persist(&writer, vote(1, 1, 0));
@@ -202,7 +202,7 @@ fn a_failed_sync_of_the_record_fails_the_log() {
 #[test]
 fn no_power_cut_leaves_a_record_that_is_ahead_of_the_log() {
     for seed in 0..few_or_all(6, 100) {
-        Sim::new(seed).run(move || {
+        simulation(seed).run(move || {
             let (disk, mut random) = (SimDisk::new(seed), Rng::new(seed, "recorded history"));
             let mut model = Model::default();
             disk.set_sync_latency(Duration::from_millis(1), Duration::from_millis(300));

@@ -100,7 +100,7 @@ fn timed(
     config: WalConfig,
     body: impl FnOnce(&SimDisk, &mut dyn FnMut(Vec<WalJob>) -> u128) + Send + 'static,
 ) {
-    fiber_runtime::sim::Sim::new(1).run(move || {
+    crate::testing::simulation(1).run(move || {
         let (disk, millisecond) = (SimDisk::new(1), std::time::Duration::from_millis(1));
         let (wal, _) = Wal::open(Arc::new(disk.clone()), dir(), config).unwrap();
         disk.set_sync_latency(millisecond, millisecond);
@@ -152,7 +152,7 @@ fn a_long_log_is_removed_in_steps_between_batches() {
 
 #[test]
 fn a_vote_that_arrives_while_the_log_waits_for_room_is_written() {
-    fiber_runtime::sim::Sim::new(1).run(|| {
+    crate::testing::simulation(1).run(|| {
         let pause = || fiber_runtime::time::sleep(std::time::Duration::from_secs(1));
         let disk = SimDisk::new(1);
         let (wal, _) = open(&disk).unwrap();
