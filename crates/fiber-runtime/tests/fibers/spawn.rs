@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::common::{TIMEOUT, in_millis, on_fibers, runtime};
 use fiber_runtime::sync::{Spin, oneshot};
 use fiber_runtime::{
-    FiberBuilder, JoinError, JoinHandle, Runtime, current, park, sim, spawn, spawn_local, spawn_on, time,
+    FiberBuilder, JoinError, JoinHandle, Runtime, current, park, spawn, spawn_local, spawn_on, time,
     try_current, yield_now,
 };
 
