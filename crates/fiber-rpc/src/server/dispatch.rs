@@ -205,7 +205,7 @@ impl Call {
             }
             return Ok(());
         }
-        let method = methods.get(method, &shared.sheds);
+        let method = methods.get(method);
         let arrival = Arrival { call_id, since, size, limit, streaming, dispatch };
         Call::spawn(shared, connection, method, cx, message, arrival)
     }

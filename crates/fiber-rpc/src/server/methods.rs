@@ -12,7 +12,7 @@ use fiber_runtime::{Handle, Runs, time};
 use rustc_hash::FxHashMap;
 
 use super::placement::Placement;
-use super::shedding::{End, Entry, Shedder, UNLIMITED};
+use super::shedding::{CommonQueue, End, Entry, Shedder, UNLIMITED};
 use crate::service::Service;
 
 /// The methods of a service that the server remembers. Callers choose the names, so at the limit
@@ -22,9 +22,19 @@ const MAX_METHODS: usize = 256;
 /// See [`ServerBuilder::sheds`](super::ServerBuilder::sheds).
 pub(super) type Sheds = Box<dyn Fn(&str, &str) -> bool + Send + Sync>;
 
+/// What all methods of a server share.
+pub(super) struct Common {
+    sheds: Sheds,
+    /// The time from which nanoseconds count.
+    epoch: Instant,
+    /// It is locked after the record of a method.
+    queue: Spin<CommonQueue>,
+}
+
 /// A service, and its methods that have been called.
 pub(super) struct Methods {
     pub(super) service: Arc<dyn Service>,
+    common: Arc<Common>,
     known: Spin<FxHashMap<Box<str>, Arc<Method>>>,
 }
 
@@ -33,8 +43,7 @@ pub(super) struct Method {
     pub(super) service: Arc<dyn Service>,
     pub(super) name: Box<str>,
     is_shed: bool,
-    /// The time from which the method's nanoseconds count.
-    epoch: Instant,
+    common: Arc<Common>,
     record: Spin<Record>,
 }
 
@@ -65,24 +74,30 @@ pub(super) enum Progress {
     Served,
 }
 
+impl Common {
+    pub(super) fn new(sheds: Sheds) -> Common {
+        Common { sheds, epoch: time::now(), queue: Spin::default() }
+    }
+}
+
 impl Methods {
-    pub(super) fn new(service: Arc<dyn Service>) -> Methods {
-        Methods { service, known: Spin::default() }
+    pub(super) fn new(service: Arc<dyn Service>, common: Arc<Common>) -> Methods {
+        Methods { service, common, known: Spin::default() }
     }
 
     /// Returns the method of this name, which may not exist.
     #[inline]
-    pub(super) fn get(&self, name: &str, sheds: &Sheds) -> Arc<Method> {
-        self.known.lock(|known| known.get(name).cloned()).unwrap_or_else(|| self.add(name, sheds))
+    pub(super) fn get(&self, name: &str) -> Arc<Method> {
+        self.known.lock(|known| known.get(name).cloned()).unwrap_or_else(|| self.add(name))
     }
 
     #[cold]
-    fn add(&self, name: &str, sheds: &Sheds) -> Arc<Method> {
+    fn add(&self, name: &str) -> Arc<Method> {
         let new = Arc::new(Method {
             service: Arc::clone(&self.service),
             name: name.into(),
-            is_shed: sheds(self.service.name(), name),
-            epoch: time::now(),
+            is_shed: (self.common.sheds)(self.service.name(), name),
+            common: Arc::clone(&self.common),
             record: Spin::default(),
         });
         self.known.lock(|known| {
@@ -106,8 +121,11 @@ impl Method {
         let now = self.nanos(since);
         let budget = budget.map_or(UNLIMITED, nanos);
         self.record.lock(|record| {
-            let entry =
-                if self.is_shed && !is_stream { Some(record.shedder.admit(now, budget)?) } else { None };
+            let entry = if self.is_shed && !is_stream {
+                Some(record.shedder.admit(&self.common.queue, now, budget)?)
+            } else {
+                None
+            };
             Some(Verdict { entry, is_trusted: record.placement.is_trusted(now) })
         })
     }
@@ -116,8 +134,9 @@ impl Method {
     pub(super) fn is_hopeless(&self, deadline: Instant) -> bool {
         let now = self.nanos(time::now());
         let left = self.nanos(deadline).saturating_sub(now);
-        self.record
-            .lock(|record| record.shedder.is_overloaded(now) && left < 2 * record.placement.least_run())
+        self.record.lock(|record| {
+            record.shedder.is_overloaded(&self.common.queue, now) && left < 2 * record.placement.least_run()
+        })
     }
 
     /// Returns a time for which nearly every call holds its thread.
@@ -144,18 +163,19 @@ impl Method {
         self.record.lock(|record| {
             record.exists |= has_run;
             if let Some(entry) = entry {
-                record.shedder.end(entry, end);
+                record.shedder.end(&self.common.queue, entry, end);
             }
             if let Some(runs) = runs.filter(|_| has_run) {
                 let longest_now = || Handle::try_current().map_or(0, |it| nanos(it.longest_timed_run()));
-                record.placement.note_call(now, nanos(runs.total()), nanos(runs.longest()), longest_now);
+                let (held, longest) = (nanos(runs.total()), nanos(runs.longest()));
+                record.placement.note_call(now, held, longest, record.shedder.in_flight(), longest_now);
             }
         });
     }
 
     #[inline]
     fn nanos(&self, instant: Instant) -> u64 {
-        nanos(instant.saturating_duration_since(self.epoch))
+        nanos(instant.saturating_duration_since(self.common.epoch))
     }
 }
 
@@ -186,8 +206,8 @@ mod tests {
 
     #[test]
     fn invented_names_displace_no_method_that_exists() {
-        let (methods, sheds) = (Methods::new(Arc::new(Empty)), Box::new(|_: &str, _: &str| true) as Sheds);
-        let call = |name: &str, progress| methods.get(name, &sheds).end(None, progress, None);
+        let methods = Methods::new(Arc::new(Empty), Arc::new(Common::new(Box::new(|_, _| true))));
+        let call = |name: &str, progress| methods.get(name).end(None, progress, None);
         call("early", Progress::Served);
         (0..1000).for_each(|number| call(&number.to_string(), Progress::NotRun));
         call("late", Progress::Served);

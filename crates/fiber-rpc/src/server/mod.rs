@@ -50,7 +50,7 @@ pub use crate::service::{Incoming, Outgoing};
 use self::dispatch::StartableCall;
 use self::fairness::Peers;
 use self::handler_threads::HandlerThreads;
-use self::methods::{Methods, Sheds};
+use self::methods::{Common, Methods, Sheds};
 use self::overflow::Overflow;
 use self::session::Connection;
 use self::turns::Turns;
@@ -255,9 +255,10 @@ impl ServerBuilder {
         }
         // Virtual time stands still while a handler computes, so a simulation needs no threads.
         let has_threads = builder.handler_threads != Some(0) && !fiber_runtime::sim::is_simulated();
+        let common = Arc::new(Common::new(builder.sheds));
+        let methods = |(name, service)| (name, Methods::new(service, Arc::clone(&common)));
         let shared = Shared {
-            services: builder.services.into_iter().map(|(name, it)| (name, Methods::new(it))).collect(),
-            sheds: builder.sheds,
+            services: builder.services.into_iter().map(methods).collect(),
             handler_threads: has_threads.then(|| Arc::new(HandlerThreads::new(builder.handler_threads))),
             warnings: Warnings::default(),
             limits: builder.limits,
@@ -309,7 +310,6 @@ pub struct ServerHandle {
 
 struct Shared {
     services: FxHashMap<Box<[u8]>, Methods>,
-    sheds: Sheds,
     handler_threads: Option<Arc<HandlerThreads<StartableCall>>>,
     warnings: Warnings,
     limits: ServerLimits,

@@ -5,6 +5,9 @@
 //! therefore run on [handler threads](super::handler_threads), which costs two wake-ups of a
 //! thread. Only a method that is called often and has been quick saves those on the workers.
 //!
+//! Quick calls also leave the workers while many of them wait. A reader that shares its worker with
+//! them would leave requests in the socket, where nothing sheds them and no deadline counts.
+//!
 //! One case remains: the first slow call of such a method holds a worker, because nothing shows in
 //! advance that this call differs. The method then leaves the workers.
 //!
@@ -20,10 +23,14 @@ const TRUST: u64 = 100 * MILLI;
 const SHORTEST_TRIAL: u64 = 10 * MILLI;
 /// Quick calls hold their thread for at most this time on average.
 const QUICK: u64 = MILLI / 4;
+/// Shorter calls stay on the workers however many wait: a refusal would cost nearly as much.
+const TRIVIAL: u64 = MILLI / 100;
 /// A run of this length keeps the method from the workers for [`SUSPENSION`] times as long. A
 /// pause of a virtual machine looks the same, so the suspension ends.
 const SLOW: u64 = 10 * MILLI;
 const SUSPENSION: u64 = 200;
+/// One slow run after this number of brief calls is taken for such a pause.
+const CALLS_PER_PAUSE: u64 = 10_000;
 /// A run of this length keeps the method from the workers for ever.
 const VERY_SLOW: u64 = 100 * MILLI;
 
@@ -41,6 +48,8 @@ pub(super) struct Placement {
     /// The calls so far without a slow run, and those with a very slow one.
     brief_calls: u64,
     long_calls: u64,
+    /// The value of `brief_calls` at the last slow run.
+    brief_before_slow: u64,
 }
 
 impl Placement {
@@ -60,15 +69,26 @@ impl Placement {
     }
 
     /// Counts a call that has held its thread for `held` in all, and for `longest` at once.
-    /// `longest_now` returns for how long a call in progress has been holding a worker.
+    /// The method has `in_flight` further calls. `longest_now` returns for how long a call in
+    /// progress has been holding a worker.
     #[inline]
-    pub(super) fn note_call(&mut self, now: u64, held: u64, longest: u64, longest_now: impl FnOnce() -> u64) {
+    pub(super) fn note_call(
+        &mut self,
+        now: u64,
+        held: u64,
+        longest: u64,
+        in_flight: u64,
+        longest_now: impl FnOnce() -> u64,
+    ) {
         self.least_run = longest.min(2 * self.least_run + QUICK);
         self.calls += 1;
-        self.held += held;
         if longest < SLOW {
             self.brief_calls += 1;
+            self.held += held;
+        } else if longest < VERY_SLOW && self.brief_calls >= self.brief_before_slow + CALLS_PER_PAUSE {
+            self.brief_before_slow = self.brief_calls;
         } else {
+            self.brief_before_slow = self.brief_calls;
             self.long_calls += u64::from(longest >= VERY_SLOW);
             let until = if longest >= VERY_SLOW { u64::MAX } else { now + SUSPENSION * longest };
             self.suspended_until = self.suspended_until.max(until);
@@ -80,8 +100,10 @@ impl Placement {
             if self.calls < CALLS_IN_TRIAL || (self.is_trusted(now) && age < SHORTEST_TRIAL) {
                 return;
             }
+            let mean = self.held / self.calls;
+            let is_crowded = mean >= TRIVIAL && mean.saturating_mul(in_flight) >= SLOW;
             // The first slow call may still run, and further ones must not take the other workers.
-            self.trusted_until = if longest_now() < SLOW { now + TRUST } else { 0 };
+            self.trusted_until = if !is_crowded && longest_now() < SLOW { now + TRUST } else { 0 };
         }
         self.began = now;
         self.calls = 0;
@@ -100,6 +122,7 @@ mod tests {
         now: u64,
         /// How long a call in progress has been holding a worker.
         longest_now: u64,
+        in_flight: u64,
     }
 
     impl Called {
@@ -110,7 +133,8 @@ mod tests {
             for _ in 0..calls {
                 trusted += u64::from(self.placement.is_trusted(self.now));
                 self.now += every_micros * 1000;
-                self.placement.note_call(self.now, micros * 1000, micros * 1000, || self.longest_now);
+                let held = micros * 1000;
+                self.placement.note_call(self.now, held, held, self.in_flight, || self.longest_now);
             }
             trusted
         }
@@ -151,6 +175,31 @@ mod tests {
             assert_eq!(method.calls(1900, 5, 1000), 0);
             assert_eq!(method.calls(100_000, 5, 1000) > 0, comes_back);
         }
+    }
+
+    #[test]
+    fn quick_calls_leave_the_workers_while_many_of_them_wait() {
+        for (micros, stays) in [(1, true), (100, false)] {
+            let mut method = Called::default();
+            method.calls(1000, micros, 100);
+            method.in_flight = 20_000;
+            method.calls(SHORTEST_TRIAL / 100_000, micros, 100);
+            assert_eq!(method.calls(1000, micros, 100), if stays { 1000 } else { 0 });
+            method.in_flight = 10;
+            assert!(method.calls(1000, micros, 100) >= 1000 - CALLS_IN_TRIAL);
+        }
+    }
+
+    #[test]
+    fn rare_pauses_of_the_machine_leave_a_method_on_the_workers() {
+        let mut method = Called::default();
+        method.calls(CALLS_IN_TRIAL, 5, 20);
+        for _ in 0..3 {
+            assert_eq!(method.calls(CALLS_PER_PAUSE, 5, 20), CALLS_PER_PAUSE);
+            method.calls(1, 30_000, 30_000);
+        }
+        method.calls(1, 30_000, 30_000);
+        assert_eq!(method.calls(1000, 5, 20), 0);
     }
 
     #[test]

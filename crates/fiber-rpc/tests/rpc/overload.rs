@@ -91,6 +91,23 @@ fn an_overloaded_server_answers_its_capacity_refuses_the_rest_at_once_and_recove
 }
 
 #[test]
+fn five_methods_with_one_pool_answer_its_capacity_from_a_cold_start() {
+    simulate(|| {
+        let channel = serve_pooled(Server::builder());
+        let others = ["health", "wait"].map(|method| offer(&channel, method, 100, millis(50)));
+        let loads = ["get", "put", "list", "count", "delete"].map(|method| {
+            time::sleep(millis(2));
+            offer(&channel, method, 500, millis(10))
+        });
+        let in_time: usize = loads.into_iter().map(|it| count(&it.join().unwrap(), Fate::InTime)).sum();
+        assert!(in_time >= 200, "{in_time} of the 250 calls that fit into 5 s");
+        for other in others {
+            assert_eq!(other.join().unwrap(), [Fate::InTime; 100]);
+        }
+    });
+}
+
+#[test]
 fn a_burst_that_fits_and_many_long_waits_are_served() {
     simulate(|| {
         let channel = serve_pooled(Server::builder());
