@@ -4,7 +4,7 @@ use std::mem::take;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
@@ -30,6 +30,9 @@ use crate::status::{Code, Status};
 /// The percentage of [`stacks`] that calls leave to the other fibers of the program.
 const STACK_RESERVE: u8 = 2;
 
+/// A method whose calls queue leaves one in this many of a connection's calls to other methods.
+const CALLS_PER_SPARE: usize = 64;
+
 /// A call that has been admitted to run in a fiber of its own.
 ///
 /// # Invariants
@@ -49,6 +52,8 @@ pub(super) struct Call {
     is_counted: bool,
     /// Whether they count its bytes.
     bytes_are_counted: bool,
+    /// Whether it has taken one of the last places of its connection.
+    is_spare: bool,
     answered: bool,
 }
 
@@ -96,6 +101,8 @@ impl From<Status> for Refused {
 struct Arrival {
     call_id: u64,
     since: Instant,
+    /// The time from `since` to the deadline, if the caller would learn of a refusal.
+    budget: Option<Duration>,
     /// Bytes of the decompressed arguments, which the call will hold.
     size: usize,
     limit: usize,
@@ -206,7 +213,8 @@ impl Call {
             return Ok(());
         }
         let method = methods.get(method);
-        let arrival = Arrival { call_id, since, size, limit, streaming, dispatch };
+        let budget = (cx.deadline.is_some() && !one_way).then(|| Duration::from_micros(header.deadline_us));
+        let arrival = Arrival { call_id, since, budget, size, limit, streaming, dispatch };
         Call::spawn(shared, connection, method, cx, message, arrival)
     }
 
@@ -220,14 +228,12 @@ impl Call {
         message: Message,
         arrival: Arrival,
     ) -> Result<(), Refused> {
-        let Arrival { call_id, since, size, limit, streaming, dispatch } = arrival;
+        let Arrival { call_id, since, budget, size, limit, streaming, dispatch } = arrival;
         let stream = streaming
             .then(|| OpenStream::new(shared, connection, call_id, cx.deadline, limit, message.wanted()));
         let bytes = size + cx.metadata.memory();
         let mut call = Call::admit(shared, connection, call_id, cx.one_way, bytes, stream.as_ref())?;
-        // The caller of a one-way call would not learn of a refusal.
-        let budget = cx.deadline.filter(|_| !cx.one_way).map(|deadline| deadline - since);
-        let Some(verdict) = method.admit(since, budget, streaming) else {
+        let Some(verdict) = method.admit(since, budget, streaming, call.is_spare) else {
             call.answered = true;
             return Err(shed(shared).into());
         };
@@ -290,13 +296,13 @@ impl Call {
                 if !one_way {
                     running.insert(call_id, stream.cloned());
                 }
-                Ok(())
+                Ok(running.calls)
             }
         });
         if matches!(&admitted, Err(Refused::With(status)) if status.code() == Code::Overloaded) {
             shared.counters.overloaded.fetch_add(1, Ordering::Relaxed);
         }
-        admitted?;
+        let free = limits.max_calls_per_connection - admitted?;
         // From here on the drop of `call` reverts what was counted.
         let mut call = Call {
             shared: Arc::clone(shared),
@@ -307,6 +313,7 @@ impl Call {
             reply: 0,
             is_counted: false,
             bytes_are_counted: false,
+            is_spare: free < limits.max_calls_per_connection / CALLS_PER_SPARE,
             answered: true,
         };
         let refused = |message| {

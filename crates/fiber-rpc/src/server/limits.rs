@@ -34,7 +34,7 @@ pub struct ServerLimits {
     /// see [`ServerLimits`].
     pub max_connections_per_peer: usize,
     /// Calls of one connection that run in fibers at once; one more is answered with overloaded.
-    /// Default 4,096.
+    /// A method whose calls queue leaves the last 64th to other methods. Default 4,096.
     pub max_calls_per_connection: usize,
     /// Calls of all connections that run in fibers at once; one more is refused. Default 65,536.
     pub max_calls: usize,

@@ -115,12 +115,22 @@ impl Methods {
 impl Method {
     /// Decides about a call that began to arrive at `since`, and whose caller waits for `budget`.
     /// Returns `None` if the call would miss that deadline. A stream lasts as long as its caller
-    /// wants, so it is never shed.
+    /// wants, so it is never shed. `is_spare` says that the call has one of the last places of its
+    /// connection, which a queue must leave to health checks and other methods.
     #[inline]
-    pub(super) fn admit(&self, since: Instant, budget: Option<Duration>, is_stream: bool) -> Option<Verdict> {
+    pub(super) fn admit(
+        &self,
+        since: Instant,
+        budget: Option<Duration>,
+        is_stream: bool,
+        is_spare: bool,
+    ) -> Option<Verdict> {
         let now = self.nanos(since);
         let budget = budget.map_or(UNLIMITED, nanos);
         self.record.lock(|record| {
+            if is_spare && !is_stream && budget < UNLIMITED && record.shedder.refuses_growth(now, budget) {
+                return None;
+            }
             let entry = if self.is_shed && !is_stream {
                 Some(record.shedder.admit(&self.common.queue, now, budget)?)
             } else {

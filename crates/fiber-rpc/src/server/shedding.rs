@@ -125,6 +125,16 @@ impl Shedder {
         is_admitted.then(|| self.membership.enter(common, now))
     }
 
+    /// Refuses a call whatever its deadline, if the method's calls form a queue.
+    #[cold]
+    pub(super) fn refuses_growth(&mut self, now: u64, budget: u64) -> bool {
+        let is_refused = self.gate.is_queue() && self.gate.in_flight > 0;
+        if is_refused {
+            self.gate.share_refusal(now, budget);
+        }
+        is_refused
+    }
+
     /// Returns the admitted calls that have not ended.
     pub(super) fn in_flight(&self) -> u64 {
         self.gate.in_flight

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use fiber_rpc::{Bytes, CallContext, Channel, Code, Dispatch, Server, ServerBuilder, Service, Status};
+use fiber_rpc::{
+    Bytes, CallContext, Channel, Code, Dispatch, Server, ServerBuilder, ServerLimits, Service, Status,
+};
 use fiber_runtime::sync::Semaphore;
 use fiber_runtime::{JoinHandle, spawn, time};
 
@@ -104,6 +106,24 @@ fn five_methods_with_one_pool_answer_its_capacity_from_a_cold_start() {
         for other in others {
             assert_eq!(other.join().unwrap(), [Fate::InTime; 100]);
         }
+    });
+}
+
+#[test]
+fn a_queue_leaves_places_of_its_connection_to_health_checks() {
+    simulate(|| {
+        let limits = ServerLimits { max_calls_per_connection: 128, ..ServerLimits::default() };
+        let channel = serve_pooled(Server::builder().limits(limits));
+        let query = |_| {
+            time::sleep(millis(5));
+            let channel = channel.clone();
+            spawn(move || channel.call(ANY, "query", Bytes::new(), time::now() + millis(30_000)).is_ok())
+        };
+        let health = offer(&channel, "health", 60, millis(47));
+        let queries = Vec::from_iter((0..600).map(query));
+        assert_eq!(health.join().unwrap(), [Fate::InTime; 60]);
+        let answers = Vec::from_iter(queries.into_iter().map(|call| call.join().unwrap()));
+        assert!(answers.contains(&false), "the queries have reached the limit");
     });
 }
 

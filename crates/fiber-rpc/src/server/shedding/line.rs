@@ -119,7 +119,7 @@ impl Gate {
         true
     }
 
-    /// Counts a refusal by another gate that has the same calls, so that either can take over.
+    /// Counts a refusal that was decided elsewhere, so that this gate can take over.
     pub(super) fn share_refusal(&mut self, now: u64, budget: u64) {
         if let Some(line) = &mut self.line {
             line.is_queue = true;
