@@ -8,7 +8,7 @@
 //! A started handler cannot be called back, so each call that is admitted too many costs the time
 //! of one that could be answered. A queue must therefore be recognised from few calls.
 //!
-//! - [`line`] recognises a queue, and decides about its calls.
+//! - [`line`](mod@line) recognises a queue, and decides about its calls.
 //! - [`common`] does so for several methods together.
 //!
 //! This module reads no clock. All times are nanoseconds, and a call's *budget* is the time from

@@ -624,9 +624,9 @@ fn peer_cannot_multiply_its_window_by_many_streams() {
             let _ = std::io::Write::write_all(&mut peer.stream, &frame(&header, &payload));
         }
         let last = loop {
-            // The credit of its streams is granted again as they end.
+            // Ending streams return their credit, and their handlers answer from other threads.
             let frame = peer.receive_call().expect("it is told why");
-            if frame.header.kind() != Some(Kind::Window) {
+            if !matches!(frame.header.kind(), Some(Kind::Window | Kind::Response)) {
                 break frame;
             }
         };
