@@ -10,8 +10,7 @@ use std::time::{Duration, SystemTime};
 use libc::{EBUSY, EDEADLK, EINVAL, EPERM, ETIMEDOUT, c_int, timespec};
 use libc::{PTHREAD_MUTEX_ERRORCHECK, PTHREAD_MUTEX_NORMAL, PTHREAD_MUTEX_RECURSIVE};
 
-use crate::common::{on_fibers, wait_for};
-use fiber_runtime::sim::{self, Sim};
+use crate::common::{on_fibers, simulation, wait_for};
 use fiber_runtime::{JoinHandle, in_fiber, spawn, spawn_on, time, yield_now};
 
 const MILLI: Duration = Duration::from_millis(1);
@@ -357,6 +356,32 @@ fn the_owner_of_a_stream_keeps_its_worker() {
 }
 
 #[test]
+fn a_loop_of_tries_lets_the_holder_of_a_mutex_go_on() {
+    let mutex = mutex(PTHREAD_MUTEX_NORMAL);
+    on_fibers(1, move || {
+        mutex.lock();
+        let taker = spawn(move || (0..100_000).any(|_| mutex.call(libc::pthread_mutex_trylock) == 0));
+        yield_now();
+        mutex.unlock();
+        assert!(taker.join().unwrap());
+    });
+}
+
+#[test]
+fn a_callback_of_the_dynamic_loader_keeps_its_worker() {
+    extern "C" fn sleep(_: *mut libc::dl_phdr_info, _: usize, _: *mut libc::c_void) -> c_int {
+        thread::sleep(2 * MILLI);
+        1
+    }
+    on_fibers(1, || {
+        let neighbour = spawn(|| ());
+        // SAFETY: the callback uses none of its arguments.
+        unsafe { libc::dl_iterate_phdr(Some(sleep), std::ptr::null_mut()) };
+        assert!(!neighbour.is_finished() && fiber_runtime::hook::enabled());
+    });
+}
+
+#[test]
 fn a_simulation_hands_a_mutex_on_by_its_seed() {
     let order = |seed, kind| {
         let (mutex, total) = (mutex(kind), leak(AtomicU32::new(0)));
@@ -367,7 +392,7 @@ fn a_simulation_hands_a_mutex_on_by_its_seed() {
             mutex.unlock();
             place
         };
-        Sim::new(seed).run(|| join((0..5).map(|_| spawn(add))))
+        simulation(seed).run(|| join((0..5).map(|_| spawn(add))))
     };
     for (seed, kind) in (0..30).zip(TYPES.into_iter().cycle()) {
         let mut places = order(seed, kind);
@@ -379,7 +404,7 @@ fn a_simulation_hands_a_mutex_on_by_its_seed() {
 
 #[test]
 fn a_simulation_reports_a_deadlock_of_mutexes() {
-    let failure = sim::Explorer::new(0..1).run(|| {
+    let failure = crate::common::explorer(0..1).run(|| {
         let mutex = mutex(PTHREAD_MUTEX_RECURSIVE);
         mutex.lock();
         in_another_fiber(move || mutex.lock());
