@@ -134,7 +134,7 @@ fn after_a_lost_majority_the_survivor_is_recovered_and_the_others_are_added_agai
 
 #[test]
 fn a_transport_that_cannot_ask_begins_a_directory_only_from_an_origin() {
-    Sim::new(1).run(|| {
+    crate::testing::simulation(1).run(|| {
         let config = || ReplicaConfig::new(NodeId(0), vec![NodeId(0), NodeId(1)], "/data");
         let (disk, end) = (Arc::new(SimDisk::new(1)), Arc::new(End(Arc::default())));
         for start in [Replica::start, Replica::join] {
