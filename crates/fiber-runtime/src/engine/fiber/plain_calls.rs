@@ -46,7 +46,9 @@ thread_local! {
 pub(crate) fn is_cooperative() -> bool {
     let is_on = Worker::with_current_fiber(|_, fiber| fiber.hooks_off.get() == 0) == Some(true);
     #[cfg(feature = "hook")]
-    let is_on = is_on && !crate::sys::loader::is_inside_loader();
+    if is_on && crate::sys::loader::is_inside_loader() {
+        return false;
+    }
     is_on
 }
 
