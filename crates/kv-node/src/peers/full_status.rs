@@ -72,6 +72,9 @@ pub struct ArchiveStatus {
     pub index: u64,
     /// Where the next writer continues. Only nodes read it.
     pub position: String,
+    /// The node that has uploaded the object of `position`, and the time of the first of its
+    /// uploads in a row. A restart begins a new row. Only nodes read it.
+    pub uploader: Option<(u64, u64)>,
     /// Why the last attempt of this node has failed; empty if the archive has gone on since.
     pub problem: String,
 }

@@ -11,14 +11,16 @@ use kv_protocol::slots::{FIRST_SHARD, ShardId};
 
 use super::{Archiver, Check};
 
-/// The time between two checks, and between two that fail.
+/// The time between two checks for the same [`Sought`], and between two that fail.
 const PERIOD: Duration = Duration::from_secs(900);
 const PAUSE: Duration = Duration::from_secs(4);
 
 /// What a node looks for.
 #[derive(PartialEq, Eq)]
 enum Sought {
-    Writer,
+    /// An object of this uploader. Another node, or one that has restarted, may have another
+    /// directory.
+    Writer(Option<(u64, u64)>),
     Shards(u64, Vec<ShardId>),
 }
 
@@ -27,7 +29,9 @@ impl Archiver {
         let mut found = None;
         while !self.is_closing() {
             self.closing.tick(PAUSE);
-            let result = match (self.sharing.sample(), self.sought()) {
+            // The sample is taken second, so that it is not the object of an earlier uploader.
+            let sought = self.sought();
+            let result = match (self.sharing.sample(), sought) {
                 (None, _) => Ok(()),
                 (_, sought)
                     if found.as_ref().is_some_and(|(it, until)| *it == sought && time::now() < *until) =>
@@ -36,7 +40,11 @@ impl Archiver {
                 }
                 (sample, sought) => {
                     let result = match &sought {
-                        Sought::Writer => self.sharing.find(sample),
+                        Sought::Writer(None) => self.sharing.find(sample),
+                        Sought::Writer(Some((id, _))) => self
+                            .sharing
+                            .find(sample)
+                            .map_err(|error| format!("{error}; node {id} writes the archive")),
                         Sought::Shards(cluster, ids) => {
                             ids.iter().try_for_each(|id| self.sharing.find_shard(*cluster, *id))
                         }
@@ -50,8 +58,9 @@ impl Archiver {
     }
 
     fn sought(&self) -> Sought {
-        if !self.reporter.archive_status().is_some_and(|status| status.is_writer) {
-            return Sought::Writer;
+        let status = self.reporter.archive_status().unwrap_or_default();
+        if !status.is_writer {
+            return Sought::Writer(status.uploader);
         }
         let Some(routes) = self.group.store.routes() else { return Sought::Shards(0, Vec::new()) };
         let is_first = routes.own.shard == FIRST_SHARD;

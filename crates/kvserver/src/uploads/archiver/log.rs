@@ -147,7 +147,8 @@ impl Archiver {
         let (name, object) = builder.finish(timeline, time_ms, compresses);
         self.bucket.put(&name.to_string(), &object)?;
         let was_own = former.is_some() && progress.position.is_some_and(|position| position.is_own);
-        progress.advance(Position { name, link: builder.link(), is_own: true }, object.len() as u64);
+        let position = Position { name, link: builder.link(), is_own: true };
+        progress.advance(self.group.id().0, position, object.len() as u64);
         progress.shown = shown;
         self.hold_log(progress);
         self.publish(progress, true);

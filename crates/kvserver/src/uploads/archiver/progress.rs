@@ -113,6 +113,7 @@ impl Progress {
             let is_same = self.move_to(position);
             self.shown = Shown::default();
             self.status.until_ms = other.until_ms;
+            self.status.uploader = other.uploader;
             if !is_same || !self.is_restorable() {
                 // The other writer may leave the archive to this one before it has a base.
                 self.next_upkeep = None;
@@ -123,8 +124,10 @@ impl Progress {
         }
     }
 
-    /// Notes a log object of `bytes` that this node has uploaded.
-    pub(super) fn advance(&mut self, next: Position, bytes: u64) {
+    /// Notes a log object of `bytes` that this node, `id`, has uploaded.
+    pub(super) fn advance(&mut self, id: u64, next: Position, bytes: u64) {
+        let row = self.status.uploader.filter(|_| self.position.is_some_and(|position| position.is_own));
+        self.status.uploader = row.or(Some((id, next.name.time_ms)));
         let was_restorable = self.is_restorable();
         let is_same = self.move_to(next);
         if is_same && was_restorable {

@@ -452,6 +452,32 @@ fn a_node_with_a_directory_of_its_own_is_reported_and_cannot_join() {
 }
 
 #[test]
+fn a_new_writer_with_a_directory_of_its_own_is_named_until_it_has_the_common_one() {
+    scenario(3, "election_ms=1000", |cluster| {
+        let (leader, former) = (cluster.leader(0), writer(cluster));
+        let next =
+            cluster.members(0).into_iter().find(|it| ![leader.id, former.id].contains(&it.id)).unwrap();
+        let mut client = leader.connect();
+        let mut write_for = |seconds| {
+            for _ in 0..seconds {
+                set(&mut client, "value");
+                sleep(1);
+            }
+        };
+        write_for(12);
+        cluster.archive().set_private(&next);
+        former.kill();
+        write_for(25);
+        let named = format!("have archived; node {} writes the archive", next.id);
+        assert!(leader.findings().0.concat().contains(&named), "{:?}", leader.findings());
+
+        cluster.archive().set_reachable(&next, true);
+        write_for(10);
+        assert!(!note(&leader).contains("does not find"), "{}", note(&leader));
+    });
+}
+
+#[test]
 fn a_shard_with_another_archive_is_reported_and_fails_the_latest_moment() {
     scenario(1, "", |cluster| {
         let shard = cluster.start_empty();
