@@ -3,6 +3,8 @@
 //! Each layer of the client adds its words to such an error, and `ClerkError` keeps only the text.
 //! `--json` prints that text unchanged.
 
+use kv_node::verdict::Refusal;
+
 const NOT_EXECUTED: &str = "not executed, safe to retry: ";
 const REFUSED: &str = "Connection refused";
 
@@ -74,9 +76,19 @@ pub(crate) fn of_node(message: &str) -> String {
     FailedCall::find(message).map_or_else(|| message.to_owned(), |call| call.explained())
 }
 
-/// Returns the cause alone, if the call has failed in the TLS handshake.
-pub(crate) fn of_handshake(message: &str) -> Option<String> {
-    Some(FailedCall::find(message)?.cause).filter(|cause| cause.starts_with("TLS")).map(str::to_owned)
+/// Returns the cause alone, if the call has failed in the TLS handshake or in the login.
+pub(crate) fn of_refusal(message: &str) -> Option<Refusal> {
+    // A node checks a password with each call.
+    if let Some(reason) =
+        message.strip_prefix(NOT_EXECUTED).and_then(|it| it.strip_prefix("unauthenticated: "))
+    {
+        return Some(Refusal::Login(format!("login failed: {reason}")));
+    }
+    match FailedCall::find(message)?.cause {
+        cause if cause.starts_with("TLS") => Some(Refusal::Handshake(cause.to_owned())),
+        cause if cause.starts_with("login failed") => Some(Refusal::Login(cause.to_owned())),
+        _ => None,
+    }
 }
 
 impl FailedCall<'_> {
@@ -124,5 +136,15 @@ mod tests {
         assert!(of_command(shard).starts_with("the shard does not answer at a:7: timed out. Check"));
         let too_large = "invalid request: call to [::1]:7 was not sent: 9 bytes exceed the frame limit of 8";
         assert_eq!(of_command(too_large), too_large);
+    }
+
+    #[test]
+    fn a_node_that_refuses_a_secret_or_a_password_is_known_to_run() {
+        let failed = "call to a:7 was not sent: disconnected: connect failed: ";
+        let secret = "login failed: the cluster secrets differ";
+        assert_eq!(of_refusal(&format!("{failed}{secret}")), Some(Refusal::Login(secret.to_owned())));
+        let password = of_refusal(&format!("{NOT_EXECUTED}unauthenticated: wrong password"));
+        assert_eq!(password, Some(Refusal::Login("login failed: wrong password".to_owned())));
+        assert_eq!(of_refusal(&format!("{failed}Connection refused (os error 111)")), None);
     }
 }

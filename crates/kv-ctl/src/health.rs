@@ -90,7 +90,7 @@ fn shard_facts((listed, survey): (Option<&Listed>, &Survey)) -> ShardFacts {
         status: look.status.clone().ok(),
         vitals: look.vitals.clone(),
         // If no node answers, the cause may be in the options of `kvctl`, and `show` prints it.
-        refusal: look.id.and(look.status.as_ref().err()).and_then(|error| causes::of_handshake(error)),
+        refusal: look.id.and(look.status.as_ref().err()).and_then(|error| causes::of_refusal(error)),
     };
     let nodes = (0..).zip(survey.member_looks()).map(node).collect();
     ShardFacts {

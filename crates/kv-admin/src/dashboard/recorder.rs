@@ -9,6 +9,7 @@ use fiber_rpc::Channel;
 use fiber_runtime::time;
 use kv_listeners::resp::{CommandTotals, Statistics};
 use kv_node::peers::broadcast::broadcast;
+use kv_node::verdict::Vitals;
 use kv_process::metrics::process;
 use raft_core::core::Role;
 use raft_core::replica::Replica;
@@ -77,7 +78,13 @@ impl Dashboard {
         let updates = broadcast(self.peers.transport(), self.group.id(), &members, deadline, ask)
             .filter_map(|(id, update)| Some((id.0, update?)));
         let updates = updates.collect();
-        self.journal.with_history(|history| history.apply_round(updates, ended_ms))
+        let (is_complete, mut expiries_ms) = self.journal.with_history(|history| {
+            let is_complete = history.apply_round(updates, ended_ms);
+            (is_complete, Vitals::expiries_ms(history.reports.iter().map(|(id, it)| (*id, &it.vitals))))
+        });
+        expiries_ms.retain(|id, _| members.members().iter().any(|member| member.id.0 == *id));
+        self.reporter.set_expiries(Vec::from_iter(expiries_ms));
+        is_complete
     }
 }
 

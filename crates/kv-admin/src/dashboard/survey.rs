@@ -16,7 +16,7 @@ use kv_node::peers::full_status::FullStatus;
 use kv_node::peers::view::MemberView;
 use kv_node::status::StatusReporter;
 use kv_node::topology::inquiries::Inquiries;
-use kv_node::verdict::{Facts, NodeFacts, ShardFacts, Verdict, Vitals, judge};
+use kv_node::verdict::{Facts, NodeFacts, Refusal, ShardFacts, Verdict, Vitals, judge};
 use kv_process::runtime::at_once;
 use kv_process::sorting::SharedSort as _;
 use kv_protocol::command::Member;
@@ -203,10 +203,13 @@ impl Surveyor {
                 }
                 Err(_) => NodeFacts::default(),
             },
-            Err(CallError::NotSent { reason: NotSent::Disconnected { cause }, .. })
-                if channel.refusal() == Some(Code::InvalidArgument) =>
-            {
-                NodeFacts { refusal: Some(cause.to_string()), ..NodeFacts::default() }
+            Err(CallError::NotSent { reason: NotSent::Disconnected { cause }, .. }) => {
+                let refusal = match channel.refusal() {
+                    Some(Code::InvalidArgument) => Some(Refusal::Handshake(cause.to_string())),
+                    Some(Code::Unauthenticated) => Some(Refusal::Login(cause.to_string())),
+                    _ => None,
+                };
+                NodeFacts { refusal, ..NodeFacts::default() }
             }
             Err(_) => NodeFacts::default(),
         }

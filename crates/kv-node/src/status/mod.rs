@@ -63,6 +63,8 @@ pub struct Reported {
     /// The requests in the last sample of the dashboard, and those of them that have failed.
     requests: Spin<(u64, u64)>,
     flushes: Spin<Flushes>,
+    /// When the certificate of each member expires, by the reports for the dashboard.
+    expiries_ms: Spin<Vec<(u64, u64)>>,
     /// The waits for memory up to the last sample, and whether that sample had some.
     memory_waits: Spin<(u64, bool)>,
     pub redis_replicas: RedisReplicas,
@@ -150,6 +152,7 @@ impl StatusReporter {
             disk_total: self.space.total_bytes(),
             flushes: self.reported.flushes.lock(|flushes| flushes.times(now)),
             certificate: self.certificates.facts(),
+            member_expiries_ms: self.reported.expiries_ms.lock(|expiries_ms| expiries_ms.clone()),
             backup: self.backup_status(),
             backup_interval_ms: self.config.settings.backup_interval_ms.as_millis() as u64,
             has_refused_write: self.group.memory.has_refused(),
@@ -178,6 +181,11 @@ impl StatusReporter {
         let fsyncs = self.metrics.distribution(&["kv_wal_fsync_duration_seconds"]);
         let now = time::now();
         self.reported.flushes.lock(|flushes| flushes.note(fsyncs, now));
+    }
+
+    /// Notes when the certificate of each member expires.
+    pub fn set_expiries(&self, expiries_ms: Vec<(u64, u64)>) {
+        self.reported.expiries_ms.lock(|known| *known = expiries_ms);
     }
 
     fn activity(&self) -> Activity {

@@ -41,8 +41,14 @@ pub struct NodeFacts {
     pub status: Option<FullStatus>,
     /// If the node does not answer, these are the last vitals that are known.
     pub vitals: Option<Vitals>,
-    /// Why no connection can be made, if the node runs and the handshake fails.
-    pub refusal: Option<String>,
+    pub refusal: Option<Refusal>,
+}
+
+/// The step at which a connection to a running node fails, with the cause.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    Handshake(String),
+    Login(String),
 }
 
 /// What a node says about itself beside its status.
@@ -64,6 +70,9 @@ pub struct Vitals {
     pub(crate) disk_total: u64,
     #[serde(flatten)]
     pub(crate) certificate: CertificateFacts,
+    /// When the certificates of the members expire, as far as it has heard. An asker that has just
+    /// started cannot learn that from a node whose certificate has expired.
+    pub(crate) member_expiries_ms: Vec<(u64, u64)>,
     pub(crate) backup: Option<BackupStatus>,
     pub(crate) backup_interval_ms: u64,
     /// Whether it has lately refused a write at `max_memory`.
@@ -140,6 +149,18 @@ impl Drift {
 }
 
 impl Vitals {
+    /// Returns when the certificate of each member expires, by the vitals of some members. The word
+    /// of a member itself comes before that of the others.
+    pub fn expiries_ms<'a>(known: impl Iterator<Item = (u64, &'a Vitals)> + Clone) -> BTreeMap<u64, u64> {
+        let mut expiries_ms = BTreeMap::new();
+        for &(id, heard_ms) in known.clone().flat_map(|(_, vitals)| &vitals.member_expiries_ms) {
+            let latest_ms = expiries_ms.entry(id).or_insert(heard_ms);
+            *latest_ms = heard_ms.max(*latest_ms);
+        }
+        expiries_ms.extend(known.filter_map(|(id, vitals)| Some((id, vitals.certificate.expiry_ms?))));
+        expiries_ms
+    }
+
     /// The zone of a member of the node's shard.
     pub fn zone_of(&self, id: u64) -> Option<&str> {
         self.zones.iter().find(|(other, _)| *other == id).map(|(_, zone)| &**zone)
@@ -274,6 +295,12 @@ impl NodeFacts {
     /// Whether it answers, and says that it loads or is stalled.
     pub(crate) fn is_hindered(&self) -> bool {
         self.status.is_some() && self.vitals.as_ref().is_some_and(Vitals::is_hindered)
+    }
+
+    /// Whether it takes part in Raft, and hears no leader. A node whose state differs names none.
+    pub(super) fn is_cut_off(&self) -> bool {
+        let differs = self.vitals.as_ref().is_some_and(|vitals| vitals.state_note.is_some());
+        !differs && !self.is_starting() && self.status.as_ref().is_some_and(|it| it.leader_id.is_none())
     }
 
     /// Whether it says that the voters with data are no majority.

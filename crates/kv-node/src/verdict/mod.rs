@@ -32,7 +32,7 @@ use serde::Serialize;
 
 use delays::SlowLinks;
 pub(crate) use facts::{CertificateFacts, Drift, FlushTimes};
-pub use facts::{Facts, NodeFacts, ShardFacts, Vitals};
+pub use facts::{Facts, NodeFacts, Refusal, ShardFacts, Vitals};
 
 /// The JSON of `/verdict`. `docs/reference/health.md` describes the fields.
 #[derive(Clone, Debug, Serialize)]
@@ -298,7 +298,9 @@ fn summary(facts: &Facts, verdict: State, shards: &[ShardVerdict], problems: &[P
     let failing = shards.iter().filter(|shard| shard.verdict >= State::Starting);
     let failing: Vec<String> = failing.map(|shard| shard.id.to_string()).collect();
     // The other voters may have just stopped, or only the asker may be cut off from them.
-    let lacks_majority = shards.iter().any(|shard| shard.reachable_voters <= shard.voters / 2);
+    let lacks_answers = |(shard, judged): (&ShardFacts, &ShardVerdict)| {
+        shard.answering().filter(|(node, _)| shard.votes(node.id)).count() <= judged.voters / 2
+    };
     let lacks_leader =
         |shard: &ShardFacts| shard.answering().all(|(node, _)| Some(node.id) != shard.leader());
     let is_critical = |kinds: &[Kind]| problems.iter().any(|it| it.is_critical && kinds.contains(&it.kind));
@@ -310,9 +312,14 @@ fn summary(facts: &Facts, verdict: State, shards: &[ShardVerdict], problems: &[P
         _ if is_critical(&[Kind::OutOfMemory, Kind::DiskFull, Kind::Stalled]) => {
             "but writes are refused".to_owned()
         }
-        _ if lacks_majority => "and requests may fail: no majority of the voters answers".to_owned(),
+        _ if facts.shards.iter().zip(shards).any(lacks_answers) => {
+            "and requests may fail: no majority of the voters answers".to_owned()
+        }
         _ if facts.shards.iter().any(lacks_leader) => {
             "and requests may fail: a leader does not answer".to_owned()
+        }
+        _ if shards.iter().any(|shard| shard.reachable_voters <= shard.voters / 2) => {
+            "and requests may fail: no majority keeps up with a leader".to_owned()
         }
         _ if is_critical(&[Kind::Certificate]) => "but a certificate has expired".to_owned(),
         _ if is_critical(&[Kind::Requests]) => "but some requests fail".to_owned(),

@@ -5,7 +5,7 @@ use kv_process::background::Job;
 use kv_protocol::command::NodeStatus;
 
 use super::delays::SlowLinks;
-use super::{CertificateFacts, Examination, Facts, Kind, NodeFacts, Problem, Vitals};
+use super::{CertificateFacts, Examination, Facts, Kind, NodeFacts, Problem, Refusal, Vitals};
 use crate::peers::full_status::FullStatus;
 
 /// From this percentage on, memory is nearly full.
@@ -50,7 +50,10 @@ fn presence(examination: &mut Examination<'_>, node: &NodeFacts) {
     let state = match (shard.is_up(node), node.status.is_some()) {
         (true, true) => return,
         (false, true) if SlowLinks::find(shard).is_some_and(|link| link.excuses(node.id)) => return,
-        (false, true) => "runs, but does not keep up with the leader",
+        (false, true) => match shard.leader().filter(|_| node.is_cut_off()) {
+            Some(leader) => &format!("runs, but does not hear the leader, node {leader}"),
+            None => "runs, but does not keep up with the leader",
+        },
         (_, false) if node.refusal.is_some() => return refusal(examination, node),
         (true, false) if shard.leader() == Some(node.id) => "leads, but does not answer",
         (true, false) => "does not answer, though the leader counts it as up",
@@ -60,14 +63,19 @@ fn presence(examination: &mut Examination<'_>, node: &NodeFacts) {
     examination.warn(Kind::NodeDown, Some(node.id), &format!("node {}{kind} {state}", node.id));
 }
 
-/// Reports a node that runs, and with which the TLS handshake fails.
+/// Reports a node that runs, and with which the TLS handshake or the login fails.
 pub(super) fn refusal(examination: &mut Examination<'_>, node: &NodeFacts) {
-    let Some(cause) = &node.refusal else { return };
+    let (kind, cause) = match &node.refusal {
+        None => return,
+        Some(Refusal::Handshake(cause)) => (Kind::Certificate, cause),
+        Some(Refusal::Login(cause)) => (Kind::NodeDown, cause),
+    };
     let text = format!("node {} runs, but new connections to it fail: {cause}", node.id);
-    let clocks = examination.shard.nodes.iter().filter_map(|node| Some(node.vitals.as_ref()?.time_ms));
-    let expiry_ms = node.vitals.as_ref().and_then(|last| last.certificate.expiry_ms);
-    let has_expired = expiry_ms.is_some() && expiry_ms <= clocks.max();
-    examination.add(Kind::Certificate, has_expired, Some(node.id), &text);
+    let known = examination.shard.nodes.iter().filter_map(|node| Some((node.id, node.vitals.as_ref()?)));
+    let now_ms = known.clone().map(|(_, vitals)| vitals.time_ms).max();
+    let expiry_ms = Vitals::expiries_ms(known).remove(&node.id);
+    let has_expired = kind == Kind::Certificate && expiry_ms.is_some() && expiry_ms <= now_ms;
+    examination.add(kind, has_expired, Some(node.id), &text);
 }
 
 /// Splits the note of a node into its failing jobs and the rest.

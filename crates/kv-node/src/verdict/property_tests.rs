@@ -110,7 +110,8 @@ impl World {
                 .find(|it| id == 0 && self.answers(*it) && self.has(*it, LateSnapshot)),
             ..node.into()
         };
-        let refusal = (self.has(id, Refuses) && !self.has(id, Dead)).then(|| "TLS".to_owned());
+        let refusal =
+            (self.has(id, Refuses) && !self.has(id, Dead)).then(|| Refusal::Handshake("TLS".to_owned()));
         // The last vitals of a node that does not answer are still known.
         NodeFacts { id, status: self.answers(id).then_some(status), vitals: Some(vitals), refusal }
     }

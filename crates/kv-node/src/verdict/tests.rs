@@ -388,16 +388,43 @@ fn a_leading_witness_with_a_damaged_snapshot_is_an_outage_that_names_the_snapsho
 }
 
 #[test]
-fn a_node_whose_handshake_fails_is_not_called_down() {
+fn a_node_whose_handshake_or_login_fails_is_not_called_down() {
     let mut facts = store(1);
     kill(&mut facts.shards[0], 1);
-    facts.shards[0].nodes[1].refusal = Some("the certificate expired".to_owned());
+    facts.shards[0].nodes[1].refusal = Some(Refusal::Handshake("the certificate expired".to_owned()));
     assert_eq!(
         messages(&judge(&facts)),
         ["Node 1 runs, but new connections to it fail: the certificate expired."]
     );
     vitals(&mut facts, 1).certificate.expiry_ms = Some(NOW_MS);
     assert_eq!(judge(&facts).summary, "2 of 3 nodes are up, but a certificate has expired.");
+
+    facts.shards[0].nodes[1].refusal = Some(Refusal::Login("the secrets differ".to_owned()));
+    let verdict = judge(&facts);
+    assert_eq!(messages(&verdict), ["Node 1 runs, but new connections to it fail: the secrets differ."]);
+    assert_eq!((verdict.problems[0].kind, verdict.problems[0].is_critical), (Kind::NodeDown, false));
+}
+
+#[test]
+fn an_expired_certificate_is_critical_for_an_asker_that_has_never_reached_its_node() {
+    let mut facts = store(1);
+    let refusal = Some(Refusal::Handshake("TLS".to_owned()));
+    facts.shards[0].nodes[1] = NodeFacts { id: 1, refusal, ..NodeFacts::default() };
+    vitals(&mut facts, 2).member_expiries_ms = vec![(1, NOW_MS)];
+    assert_eq!(judge(&facts).summary, "2 of 3 nodes are up, but a certificate has expired.");
+    vitals(&mut facts, 0).member_expiries_ms = vec![(1, NOW_MS + 1)];
+    assert!(!judge(&facts).problems[0].is_critical, "node 0 has heard of a renewal");
+}
+
+#[test]
+fn voters_that_answer_and_lag_are_not_called_silent() {
+    let mut facts = store(1);
+    facts.shards[0].nodes[1].status = None;
+    facts.shards[0].health.members[2].is_up = false;
+    assert_eq!(
+        judge(&facts).summary,
+        "1 of 3 nodes is up, and requests may fail: no majority keeps up with a leader."
+    );
 }
 
 #[test]

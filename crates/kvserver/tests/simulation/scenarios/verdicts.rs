@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use fiber_runtime::sim::network;
 use fiber_runtime::time;
 use kv_config::Config;
 use kv_config::Password;
@@ -77,7 +78,8 @@ fn a_node_that_a_wrong_or_missing_secret_locks_out_is_named_by_the_others() {
                 });
                 let message = "The setting `cluster_secret` of node 2 differs from that of nodes 0, 1.";
                 time::sleep(ROLLING_TIME);
-                await_problem(&nodes[0], 2 * COMPARISON_TIME, message);
+                let problems = await_problem(&nodes[0], 2 * COMPARISON_TIME, message);
+                assert!(!problems.concat().contains("is down"), "{problems:?}");
             },
         );
     }
@@ -181,6 +183,24 @@ fn a_witness_that_is_left_alone_counts_and_still_knows_the_other_shards() {
         for machine in cluster.members(0).iter().chain(&cluster.members(1)[2..]) {
             assert_eq!(machine.findings().0, expected, "{machine}");
         }
+    });
+}
+
+#[test]
+fn both_ends_of_a_cut_link_are_named_until_it_works() {
+    scenario(Layout { witness: Some(2), ..Layout::default() }, |cluster| {
+        cluster.await_health();
+        let (leader, follower) = (cluster.leader(0), cluster.followers(0).remove(0));
+        let witness = &cluster.members(0)[2];
+        network::cut(&leader.host, &follower.host);
+        network::cut(&follower.host, &leader.host);
+        let message = format!("Node {} runs, but does not hear the leader, node {}.", follower.id, leader.id);
+        assert_eq!(await_problem(witness, COMPARISON_TIME, &message), [message.as_str()]);
+        await_problem(&follower, COMPARISON_TIME, &message);
+
+        cluster.reconnect(&follower);
+        time::sleep(COMPARISON_TIME);
+        assert_eq!(witness.findings().0, [""; 0]);
     });
 }
 
