@@ -151,8 +151,8 @@ fn an_exit_on_a_real_thread_is_no_success() {
 
 #[test]
 fn an_exit_inside_libc_is_no_success() {
-    // SAFETY: the format ends in a zero byte, and has no placeholder.
     assert_exits(101, "MOON_SEED=7", || {
+        // SAFETY: the format ends in a zero byte, and has no placeholder.
         crate::common::simulation(7).run(|| unsafe { errx(0, c"on purpose".as_ptr()) })
     });
 }

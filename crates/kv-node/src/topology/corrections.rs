@@ -80,8 +80,8 @@ impl Corrector {
             reply_bytes: usize::MAX,
             deadline: self.group.call_deadline(COMMAND_TIME),
         };
-        let answers =
-            forward(&channel, &[program], options, &self.group.store.budget, Origin::default(), None);
+        let (budget, give_up) = (&self.group.store.budget, options.deadline + COMMAND_TIME);
+        let answers = forward(&channel, &[program], options, budget, Origin::default(), give_up, None);
         match answers.map_err(|failure| format!("{address} does not answer: {failure}"))?.0.remove(0) {
             Err(error) if !error.is_transient() => Ok(Reply::Error(error.to_string().into())),
             answer => answer.map_err(|error| format!("{address}: {error}")),
