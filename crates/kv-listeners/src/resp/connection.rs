@@ -71,6 +71,7 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
     // The users must be loaded before the login. Without its configured password, `default` would
     // admit any client.
     let has_users = server.lifecycle.await_users();
+    let asks_since = (!server.node.knows_users()).then(fiber_runtime::time::now);
     let login = Login::new(&server.access);
     connection.data.note_login(&login);
     let account = server.budget.client();
@@ -113,6 +114,8 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
     if let Err(refusal) = admitted {
         client.output.error(refusal.text());
         client.session.quit = true;
+    } else if let Some(since) = asks_since {
+        client.count_wait_since(since);
     }
     // `Disconnected` needs no handling: every request that can get a reply has got one.
     let _ = client.run_on_each_seat();

@@ -50,6 +50,16 @@ impl ClientConnection<'_> {
         }
     }
 
+    /// Lets the deadline of the requests that have arrived begin at `since`, when the new
+    /// connection began to wait for the users.
+    #[cold]
+    pub(super) fn count_wait_since(&mut self, since: Instant) {
+        self.read_rest(Duration::ZERO);
+        if self.has_input() {
+            drop(self.session.pipeline.deadline_from(since, &self.server.timeouts));
+        }
+    }
+
     /// Notes the answer to a program: its error, if it has one.
     pub(super) fn note_answer(&mut self, program: &Program, error: Option<&Error>) {
         let may_be_resent = match error {
