@@ -529,7 +529,8 @@ pub fn time_of(entry: &Entry) -> Option<u64> {
 pub(crate) fn sets_back(entry: &Entry) -> bool {
     /// Its tags and its time take no more.
     const MAX_BYTES: usize = 12;
-    entry.data.len() <= MAX_BYTES && time_of(entry).is_some_and(|time| entry.data == program::set_back(time))
+    let is_one = |time| [true, false].iter().any(|removes| entry.data == program::set_back(time, *removes));
+    entry.data.len() <= MAX_BYTES && time_of(entry).is_some_and(is_one)
 }
 
 /// Whether an entry empties a database.

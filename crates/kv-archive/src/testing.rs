@@ -24,7 +24,7 @@ pub fn entries(first: Index, words: &str) -> Vec<Entry> {
         let mut data = Vec::new();
         put_header(&mut data, time_ms);
         effect.put(&mut data);
-        let data = if what == "back" { set_back(time_ms.unwrap()) } else { data.into() };
+        let data = if what == "back" { set_back(time_ms.unwrap(), false) } else { data.into() };
         Entry { id: EntryId { term: 1, index }, kind: EntryKind::Command, data }
     };
     (first..).zip(words.split_whitespace()).map(entry).collect()

@@ -212,7 +212,11 @@ settings! {
     trailing_bytes: usize = "16MiB", "bytes, 0 to 16GiB", bytes(0, 16 << 30),
         "Most bytes of the entries that trailing_entries keeps; the smaller of both limits applies. More is kept for a node that is sent a snapshot, up to max_inflight_bytes.";
     watch_history_bytes: usize = "32MiB", "bytes, 0 to 16GiB", bytes(0, 16 << 30),
-        "Bytes of the latest changes that each node keeps in memory, so that watches and readers of CHANGES can resume after a lost connection. A client that needs older changes gets an error. Raise it if clients must resume after a longer time, or under many writes. It takes at most an eighth of memory_budget. Unless you raise it, a node that has had no such client keeps only a sixteenth of the size of its data, and at least 2MiB.";
+        "Bytes of the latest changes that each node keeps in memory, so that watches can resume after a lost connection. A client that needs older changes gets an error. Raise it if clients must resume after a longer time, or under many writes. It takes at most an eighth of memory_budget. Unless you raise it, a node that has had no such client keeps only a sixteenth of the size of its data, and at least 2MiB.";
+    changes_retention: Duration = "24h", "milliseconds, 10s to 3650 days", milliseconds(10_000, 315_360_000_000),
+        "How long a reader of CHANGES may stay away. From the first call of a reader on, each node keeps its log on disk for this time. That ends when no reader has called for this time.";
+    changes_disk_percent: usize = "20", "percent, 0 to 90", count(0, 90),
+        "The most of its disk that a node takes for changes_retention. It removes the oldest changes before that share is passed, and before the room for its log and its snapshots gets short.";
     backup_dir: Option<PathBuf> = "", "directory or s3://BUCKET/PREFIX, none for no backups", file,
         "The directory or bucket for scheduled backups, which kvctl restore reads. One node writes them: the follower with the lowest ID, or the leader if no follower can. Each node has a directory of its own, or all share one. A node removes only backups of its own cluster.";
     backup_interval_ms: Duration = "24h", "milliseconds, 1s to 31 days", milliseconds(1_000, 2_678_400_000),

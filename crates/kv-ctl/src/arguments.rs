@@ -11,6 +11,7 @@ use kv_protocol::command::ReadMode;
 use kv_protocol::command::program::DATABASES;
 
 use crate::archive::ArchiveCommand;
+use crate::changes::Changes;
 use crate::credentials::LoginArguments;
 use crate::endpoints::{self, NodeAddress, address, node_address};
 use crate::operations::{self, duration};
@@ -204,6 +205,12 @@ pub(crate) enum Command {
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
         from: Option<u64>,
     },
+    /// Print each change of a key as a line of JSON, with the commands that repeat it
+    ///
+    /// It covers all shards, and all databases unless --database names one. A key that is not UTF-8
+    /// is given as "key_hex", and such a word of a command as {"hex": ...}. The command waits
+    /// through outages, and fails if the changes after its cursor are gone.
+    Changes(Changes),
     /// Show the verdict, and the role, term, leader and log indices of each node
     ///
     /// The exit status is 1 unless all members of all shards are up. A pipe gets only the tables.
@@ -450,6 +457,7 @@ impl Command {
                 | Command::Ttl { .. }
                 | Command::Scan { .. }
                 | Command::Watch { .. }
+                | Command::Changes(_)
                 | Command::Status
                 | Command::Health { .. }
                 | Command::Top { .. }

@@ -8,6 +8,7 @@
 mod archive;
 mod arguments;
 mod causes;
+mod changes;
 mod credentials;
 mod database;
 mod editor;
@@ -273,6 +274,7 @@ impl Session {
                 };
                 watch::show(self, watch, *from)
             }
+            Command::Changes(changes) => changes.run(self),
             Command::Append { key, value } => {
                 let length = database.append(bytes(key), bytes(value))?;
                 output.length(key, length);

@@ -464,7 +464,7 @@ fn names_json(names: &[(u64, Bytes)]) -> Value {
 }
 
 /// A JSON string if the bytes are UTF-8, else `<name>_hex`.
-fn insert_bytes(object: &mut Map<String, Value>, name: &str, bytes: &Bytes) {
+pub(crate) fn insert_bytes(object: &mut Map<String, Value>, name: &str, bytes: &Bytes) {
     match std::str::from_utf8(bytes) {
         Ok(text) => object.insert(name.to_owned(), text.into()),
         Err(_) => {

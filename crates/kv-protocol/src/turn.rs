@@ -42,6 +42,7 @@ thread_local! {
 pub struct Turn {
     /// `None` before the first look.
     end: Cell<Option<Instant>>,
+    waited: Cell<Duration>,
 }
 
 impl Turn {
@@ -66,9 +67,17 @@ impl Turn {
     /// Lets the other fibers of the worker run, and begins the next turn.
     pub fn pass(&self) {
         let waiting = Waiting::begin();
+        let began = time::now();
         fiber_runtime::yield_now();
-        self.end.set(Some(time::now() + LONGEST.min(ROUND / WAITING.get())));
+        let now = time::now();
+        self.waited.update(|waited| waited + now.saturating_duration_since(began));
+        self.end.set(Some(now + LONGEST.min(ROUND / WAITING.get())));
         drop(waiting);
+    }
+
+    /// The time that other fibers have run between its turns.
+    pub fn waited(&self) -> Duration {
+        self.waited.get()
     }
 }
 

@@ -19,7 +19,7 @@ static SLOTS: LazyLock<usize> =
 
 /// Returns the slot of this thread. Threads get theirs in turns.
 #[inline]
-pub(crate) fn slot() -> usize {
+pub fn slot() -> usize {
     thread_local!(static OWN: Cell<Option<usize>> = const { Cell::new(None) });
     #[cold]
     fn assign() -> usize {

@@ -1,5 +1,6 @@
 //! Measures the free [`Space`] and carries out the [rule for the disk](kv_node::storage::forecast):
-//! starts snapshots and slows writers. On a full disk it makes room, or lets another node lead.
+//! starts snapshots, slows writers, and trims the history for readers of changes. On a full disk it
+//! makes room, or lets another node lead.
 
 mod files;
 mod followers;
@@ -193,7 +194,12 @@ impl SpaceWatch {
         self.space.note_scarcity(facts.free, needed_bytes(facts.snapshot, facts.total));
         self.look(facts.free, plan.min_free);
         replica.set_disk_pressure(plan.pressure);
-        replica.set_snapshot_room(Some(facts.free + facts.reclaimable));
+        let kept = replica.history().bytes;
+        replica.set_snapshot_room(Some(facts.free + facts.reclaimable + kept));
+        let settings = &self.config.settings;
+        // A quota does not show in the free bytes.
+        let percent = if self.space.is_full() { 0 } else { settings.changes_disk_percent as u64 };
+        self.group.trim_history(settings.changes_retention, forecast::history_limit(facts, kept, percent));
         replica.hurry_snapshot(plan.hurries_snapshot);
         let is_saving = history.saving.is_some();
         let is_blocked = plan.pressure == DiskPressure::NoSnapshot && !is_saving;

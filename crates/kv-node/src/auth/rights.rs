@@ -122,6 +122,11 @@ impl Rights {
         if scope.is_prefix { self.check_prefix(&scope.key) } else { self.check("get", [&scope.key]) }
     }
 
+    /// Checks a call of `CHANGES`. It shows only what is in the caller's [sight](Rights::sight).
+    pub fn check_changes(&self) -> Result<(), String> {
+        self.check("changes $", [])
+    }
+
     /// Checks a look at the hot keys. It shows only those in the caller's [sight](Rights::sight).
     pub fn check_hot_keys(&self) -> Result<(), String> {
         self.check("hotkeys start", [])?;

@@ -10,7 +10,8 @@
 //! ```
 //!
 //! As text, a cursor is hexadecimal numbers with dots between them: its version, `first_move`, the
-//! number of positions, the fields of each position, the moves in transit, and a CRC32C.
+//! number of positions, the fields of each position, the moves in transit, and a CRC32C. Version 1
+//! has only the first four fields of a position, and is what a node of 0.6.0 reads.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -18,7 +19,10 @@ use std::fmt;
 use kv_protocol::slots::{SHARD_BIT, ShardId};
 use serde::{Deserialize, Serialize};
 
-const VERSION: u64 = 1;
+use crate::group::Place;
+
+/// The fields of a position in each version.
+const FIELDS: [usize; 2] = [4, 7];
 
 /// No cursor is longer.
 const MAX_TEXT_BYTES: usize = 64 << 10;
@@ -42,10 +46,14 @@ pub(super) struct Position {
     pub(super) shard: ShardId,
     /// The cluster ID of the shard, which a recovery changes. 0 until the shard was asked.
     pub(super) cluster: u64,
-    /// The next revision to read, [`Position::FIRST_GAIN`] or [`Position::WITHOUT_SLOTS`].
-    pub(super) next: u64,
+    /// Its next entry may be [`Position::FIRST_GAIN`] or [`Position::WITHOUT_SLOTS`].
+    #[serde(flatten)]
+    pub(super) place: Place,
     /// The shard has gained no slots after this move, as far as the cursor has come.
     pub(super) gained: u64,
+    /// The next page of a first copy, which ends at `place`; 0 without one.
+    #[serde(default)]
+    pub(super) copy: u64,
 }
 
 impl Position {
@@ -54,6 +62,23 @@ impl Position {
 
     /// Stands for the entry with which the shard gains slots after [`Position::gained`].
     pub(super) const FIRST_GAIN: u64 = 1 << SHARD_BIT;
+
+    pub(super) fn is_read(&self) -> bool {
+        self.place.next != Position::WITHOUT_SLOTS
+    }
+
+    fn fields(&self) -> [u64; 7] {
+        let Place { next, time, name } = self.place;
+        [self.shard.into(), self.cluster, next, self.gained, time, name, self.copy]
+    }
+
+    fn of(fields: &[u64]) -> Option<Position> {
+        let [shard, cluster, next, gained, time, name, copy] =
+            std::array::from_fn(|it| fields.get(it).map_or(0, |it| *it));
+        let shard = ShardId::try_from(shard).ok()?;
+        let is_possible = next <= Position::FIRST_GAIN && (name == 0 || next > 1);
+        is_possible.then_some(Position { shard, cluster, place: Place { next, time, name }, gained, copy })
+    }
 }
 
 /// A change of the slots of a shard.
@@ -67,8 +92,12 @@ impl Cursor {
     /// Makes a cursor of positions that have each slot once.
     pub(super) fn new(mut positions: Vec<Position>) -> Cursor {
         let first_move = positions.iter().map(|position| position.gained).max().unwrap_or(0);
-        positions.retain(|position| position.next != Position::WITHOUT_SLOTS);
+        positions.retain(Position::is_read);
         Cursor { first_move, positions, transit: Vec::new() }
+    }
+
+    pub(super) fn read_shards(&self) -> impl Iterator<Item = ShardId> {
+        self.positions.iter().filter(|position| position.is_read()).map(|position| position.shard)
     }
 
     /// Moves to `reached` in its shard. `boundary` is the change of slots just before it.
@@ -80,17 +109,17 @@ impl Cursor {
             }
             Some(Boundary::Lost { number, target, has_slots }) => {
                 self.transit.push((number, target));
-                let first_gain = Position::FIRST_GAIN;
+                let place = Place { next: Position::FIRST_GAIN, ..Place::default() };
                 match self.positions.iter_mut().find(|position| position.shard == target) {
-                    Some(position) if position.next == Position::WITHOUT_SLOTS => position.next = first_gain,
+                    Some(position) if !position.is_read() => position.place = place,
                     Some(_) => {}
                     None => {
                         let gained = self.first_move;
-                        self.positions.push(Position { shard: target, cluster: 0, next: first_gain, gained });
+                        self.positions.push(Position { shard: target, cluster: 0, place, gained, copy: 0 });
                     }
                 }
                 if !has_slots && self.transit.iter().all(|(_, target)| *target != reached.shard) {
-                    reached.next = Position::WITHOUT_SLOTS;
+                    reached.place = Place { next: Position::WITHOUT_SLOTS, ..Place::default() };
                 }
             }
             None => {}
@@ -104,19 +133,16 @@ impl Cursor {
         let text = str::from_utf8(text).ok().filter(|text| text.len() <= MAX_TEXT_BYTES)?;
         let numbers: Vec<u64> =
             text.split('.').map(|it| u64::from_str_radix(it, 16).ok()).collect::<Option<_>>()?;
-        let [VERSION, first_move, count, ref rest @ .., _] = numbers[..] else { return None };
-        let (positions, transit) = rest.split_at_checked(usize::try_from(count).ok()?.checked_mul(4)?)?;
-        let position = |&[shard, cluster, next, gained]: &[u64; 4]| {
-            let shard = ShardId::try_from(shard).ok()?;
-            (next <= Position::FIRST_GAIN).then_some(Position { shard, cluster, next, gained })
-        };
-        let positions = positions.as_chunks().0.iter().map(position).collect::<Option<_>>()?;
+        let [version @ 1..=2, first_move, count, ref rest @ .., _] = numbers[..] else { return None };
+        let fields = FIELDS[version as usize - 1];
+        let (positions, transit) =
+            rest.split_at_checked(usize::try_from(count).ok()?.checked_mul(fields)?)?;
+        let positions = positions.chunks(fields).map(Position::of).collect::<Option<_>>()?;
         let open_move = |&[number, target]: &[u64; 2]| Some((number, ShardId::try_from(target).ok()?));
         let transit = transit.as_chunks().0.iter().map(open_move).collect::<Option<_>>()?;
         let cursor = Cursor { first_move, positions, transit };
         let shards = BTreeSet::from_iter(cursor.positions.iter().map(|position| position.shard));
-        let read =
-            cursor.positions.iter().filter(|position| position.next != Position::WITHOUT_SLOTS).count();
+        let read = cursor.read_shards().count();
         let is_possible = shards.len() == cursor.positions.len() && (1..=MAX_READ_SHARDS).contains(&read);
         (is_possible && cursor.to_string() == text).then_some(cursor)
     }
@@ -124,9 +150,11 @@ impl Cursor {
 
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let positions =
-            self.positions.iter().flat_map(|it| [it.shard.into(), it.cluster, it.next, it.gained]);
-        let head = [VERSION, self.first_move, self.positions.len() as u64];
+        let is_short =
+            self.positions.iter().all(|it| it.fields()[FIELDS[0]..].iter().all(|field| *field == 0));
+        let version = usize::from(!is_short);
+        let positions = self.positions.iter().flat_map(|it| it.fields().into_iter().take(FIELDS[version]));
+        let head = [version as u64 + 1, self.first_move, self.positions.len() as u64];
         let transit = self.transit.iter().flat_map(|&(number, target)| [number, target.into()]);
         let mut checksum = 0;
         for number in head.into_iter().chain(positions).chain(transit) {
@@ -142,14 +170,21 @@ mod tests {
     use super::*;
 
     fn at(shard: ShardId, next: u64) -> Position {
-        Position { shard, cluster: 0xc1 + u64::from(shard), next, gained: 0 }
+        Position {
+            shard,
+            cluster: 0xc1 + u64::from(shard),
+            place: Place { next, time: 77, name: 5 },
+            gained: 0,
+            copy: 0,
+        }
     }
 
     #[test]
     fn a_cursor_follows_slots_to_a_new_shard_and_survives_as_text() {
         let mut cursor = Cursor::new(vec![at(0, 10)]);
         cursor.advance(at(0, 20), Some(Boundary::Lost { number: 1, target: 4, has_slots: false }));
-        let next = |cursor: &Cursor| Vec::from_iter(cursor.positions.iter().map(|it| (it.shard, it.next)));
+        let next =
+            |cursor: &Cursor| Vec::from_iter(cursor.positions.iter().map(|it| (it.shard, it.place.next)));
         assert_eq!(next(&cursor), [(0, Position::WITHOUT_SLOTS), (4, Position::FIRST_GAIN)]);
         assert_eq!(Cursor::parse(cursor.to_string().as_bytes()).as_ref(), Some(&cursor));
         cursor.advance(at(4, 7), Some(Boundary::Gained { number: 1 }));

@@ -204,6 +204,10 @@ impl Executor<'_> {
                     write_batch.begin_usage();
                 }
                 write_batch.note_usage();
+                write_batch.stopwatch = group.store.stopwatch();
+                if group.adds_details(now) {
+                    write_batch.add_details(entry_bytes / 4, &summary);
+                }
                 write_batch.set_budget(&group.store.budget);
                 write_batch.obey(|| group.permits.present());
                 if !needs_lua {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use fiber_runtime::time;
 use kv_process::background::Job;
 use kv_protocol::command::Error;
+use kv_protocol::slots::Phase;
 use kv_store::keyspace::Summary;
 
 use super::Group;
@@ -19,13 +20,19 @@ const IDLE_PERIOD: Duration = Duration::from_secs(1);
 /// writes of clients wait for all of them.
 const REMOVALS: usize = 4;
 
+/// The keys that a detailed entry removes, at least and at most. The entries of clients then remove
+/// none, so the number follows theirs.
+pub(super) const NAMED_KEYS: usize = 256;
+const MAX_NAMED_KEYS: usize = 16 << 10;
+
 /// Even an idle master sends a `PING` every ten seconds.
 const STALLED: &str = "run `kvctl import` with --follow, or with --detach";
 
 impl Group {
     /// Removes some expired keys, and what emptied databases have left in memory, if this node
-    /// leads. Returns the time until there may be more of them.
-    fn remove_some_keys(&self) -> Result<Duration, Error> {
+    /// leads. Returns the time until there may be more of them. `entries` were applied since the
+    /// last call.
+    fn remove_some_keys(&self, entries: u64) -> Result<Duration, Error> {
         let summary = self.store.summary();
         let is_behind = |summary: &Summary| {
             let view = self.store.view();
@@ -42,21 +49,26 @@ impl Group {
         if !was_behind && summary.next_deadline > now {
             return Ok(PERIOD);
         }
-        self.log_time(if was_behind { REMOVALS } else { 1 }, deadline)?;
+        let keys = (entries as usize / 2).clamp(NAMED_KEYS, MAX_NAMED_KEYS);
+        self.remove_expired(if was_behind { REMOVALS } else { 1 }, keys, deadline)?;
+        let after = self.store.summary();
+        // A detailed entry leaves the expired keys of frozen slots.
+        let is_frozen = self.store.routes().is_some_and(|routes| routes.own.moving(Phase::Frozen).is_some());
+        let is_stuck = is_frozen && after.ended_keys == summary.ended_keys && self.adds_details(now);
         // Many keys may expire at once: clients' commands come between the removals.
-        Ok(if is_behind(&self.store.summary()) { PERIOD / 50 } else { PERIOD })
+        Ok(if is_behind(&after) && !is_stuck { PERIOD / 50 } else { PERIOD })
     }
 }
 
 /// Removes expired keys whenever this node leads, and reports a source that keeps them from
 /// expiring. Returns when the node stops.
 pub(super) fn remove_keys(group: &Group) {
-    let mut revision = 0;
+    let mut summary = Summary::default();
     while !group.stop.has_begun() {
-        let before = std::mem::replace(&mut revision, group.store.summary().revision);
-        let is_stalled = revision == before && group.store.view().has_source();
+        let before = std::mem::replace(&mut summary, group.store.summary());
+        let is_stalled = summary.revision == before.revision && group.store.view().has_source();
         group.failures.set(Job::Follow, is_stalled.then(|| STALLED.to_owned()));
-        let result = group.remove_some_keys();
+        let result = group.remove_some_keys(summary.applied_index.saturating_sub(before.applied_index));
         let error = match &result {
             Err(error) if group.leads() => Some(error),
             _ => None,

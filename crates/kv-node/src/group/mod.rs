@@ -18,10 +18,12 @@
 //! - `presence`: the blocked clients of all nodes. `roll_calls`: the wait for subscribers.
 //! - `load`: the slots that are written most. `freshness`: whether its users are current.
 //! - `loading`, `watchdog`: whether this node can serve. `transfer`: a leader that cannot.
+//! - `change_log`: the entries on disk that readers of changes get.
 //! - `gate`: holds writes during the last save of a node.
 //! - `throttle`: delays writes while a snapshot is late. `defragmenter`: its switch and figures.
 
 mod budget;
+mod change_log;
 mod clock;
 mod defragmenter;
 mod eviction;
@@ -85,6 +87,7 @@ use job::Job;
 use load::Load;
 use operation::BackgroundTask;
 
+pub(crate) use change_log::Place;
 pub use expiry::PERIOD as EXPIRY_PERIOD;
 pub use memory::MemoryLimit;
 pub use operation::{Answer, Answers};
@@ -152,6 +155,7 @@ pub struct Group {
     /// The progress of the replica's load. It is available before `replica` is set.
     pub loading: LoadProgress,
     pub clock: Clock,
+    pub change_log: change_log::ChangeLog,
     /// The signal that the node is stopping.
     pub stop: Stop,
     /// The signal that the node is draining its clients before it stops.
@@ -194,6 +198,7 @@ impl Group {
             measured: Spin::new(budget::MEASURED.map(|part| store.budget.charge(part))),
             memory: MemoryLimit::new(store.clone(), config.bounds.memory_bytes, &config.declared),
             versions: versions::Versions::new(config.id, config.application, &replica),
+            change_log: change_log::ChangeLog::new(&store.budget),
             store,
             replica,
             loading: LoadProgress::default(),
@@ -432,8 +437,13 @@ impl Group {
     ///
     /// # Errors
     /// The error is never [`Error::OutcomeUnknown`], because the call is safe to repeat.
-    fn log_time(&self, entries: usize, deadline: Instant) -> Result<(), Error> {
-        match self.execute(&vec![BackgroundTask::Time; entries], RequestOptions::until(deadline)) {
+    pub(crate) fn log_time(&self, entries: usize, deadline: Instant) -> Result<(), Error> {
+        self.remove_expired(entries, expiry::NAMED_KEYS, deadline)
+    }
+
+    /// As [`Group::log_time`]. A detailed entry removes up to `keys`.
+    fn remove_expired(&self, entries: usize, keys: usize, deadline: Instant) -> Result<(), Error> {
+        match self.execute(&vec![BackgroundTask::Time { keys }; entries], RequestOptions::until(deadline)) {
             Err(Error::OutcomeUnknown { .. }) => Err(Error::refused(Refusal::DeadlineExceeded)),
             result => result.map(drop),
         }

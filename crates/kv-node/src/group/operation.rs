@@ -316,8 +316,9 @@ fn is_one_of(program: &Program, names: &[&str]) -> bool {
 /// A write that the leader makes without a client.
 #[derive(Clone)]
 pub(super) enum BackgroundTask {
-    /// Appends an entry with the leader's time.
-    Time,
+    /// Appends an entry with the leader's time. A detailed one names up to this number of expired
+    /// keys.
+    Time { keys: usize },
     /// Does nothing itself. It causes eviction, because keys are evicted before each operation.
     Evict,
     /// Caches the texts of scripts that have only read.
@@ -347,7 +348,10 @@ impl Operation for BackgroundTask {
 
     fn execute(&self, write_batch: &mut WriteBatch<'_>, context: &mut Context<'_>) -> Answer<BackgroundTask> {
         match self {
-            BackgroundTask::Time => write_batch.log_time(),
+            BackgroundTask::Time { keys } => {
+                write_batch.log_time();
+                write_batch.remove_expired(*keys);
+            }
             BackgroundTask::Evict => {}
             BackgroundTask::Keep(texts) => context.texts = Some(texts.clone()),
             BackgroundTask::Tick { round_trip, lost } => {

@@ -92,6 +92,7 @@ impl Group {
         let (pin, summary) = self.store.keys()?.pin_with_summary();
         let mut write_batch = WriteBatch::for_reads(&pin, &summary, now, self.config.bounds);
         write_batch.note_usage();
+        write_batch.stopwatch = self.store.stopwatch();
         write_batch.set_budget(&self.store.budget);
         write_batch.obey(|| self.permits.present());
         let answers = execute(&mut write_batch, context, batch, &self.store.budget, options.reply_bytes);

@@ -1,4 +1,4 @@
-//! Wakes the watches and the blocked readers of `CHANGES` when keys have changed.
+//! Wakes the watches, and the fiber that serves waiting readers of `CHANGES`, after a publication.
 
 use std::time::Duration;
 

@@ -162,7 +162,7 @@ impl Shards {
                 });
                 let retire = |map: &mut Map| {
                     if map.task().as_ref() == Some(task) {
-                        map.shards.remove(shard);
+                        map.retire(*shard);
                         map.problem.clear();
                     }
                     Ok(())

@@ -40,12 +40,7 @@ impl StatusReporter {
             "1 if this node is a witness.",
             u8::from(self.group.config.is_witness),
         );
-        let oldest_ms = self.group.store.changes().oldest_time().filter(|time| *time > 0);
-        text.gauge(
-            "kv_history_age_seconds",
-            "The age of the oldest change that this node keeps for CHANGES and watches.",
-            oldest_ms.map_or(0, |time| self.group.clock_ms().saturating_sub(time)) as f64 / 1000.0,
-        );
+        self.write_changes(&mut text);
         let has_leader = u64::from(status.leader_id.is_some());
         text.gauge("kv_raft_has_leader", "1 if this node knows a leader.", has_leader);
         text.gauge(
@@ -200,6 +195,26 @@ impl StatusReporter {
         if let Some(runtime) = Handle::try_current() {
             write_runtime(&mut text, &runtime.metrics());
         }
+    }
+
+    fn write_changes(&self, text: &mut Text<'_>) {
+        let retained = self.group.change_log.retained();
+        let age_ms = Some(retained.oldest_ms)
+            .filter(|time| *time > 0)
+            .map(|time| self.group.clock_ms().saturating_sub(time));
+        text.gauge(
+            "kv_history_age_seconds",
+            "The age of the oldest change that this node keeps for CHANGES.",
+            age_ms.unwrap_or(0) as f64 / 1000.0,
+        );
+        let retention = self.config.settings.changes_retention.as_secs();
+        text.gauge("kv_history_retention_seconds", "The setting changes_retention.", retention);
+        text.gauge("kv_history_bytes", "The files that this node keeps only for CHANGES.", retained.bytes);
+        text.gauge(
+            "kv_history_limit_bytes",
+            "The room for these files: changes_disk_percent of the disk, or less if the disk is short.",
+            retained.limit_bytes,
+        );
     }
 
     /// Writes the series by which queries group the nodes. Labels on the other series would break

@@ -163,6 +163,13 @@ pub fn plan(facts: &Facts) -> Plan {
     }
 }
 
+/// Returns how large the history for readers of changes may be, if it has `bytes` now. It leaves
+/// the room for two snapshots and for the log, so it causes no snapshot and slows no writer.
+pub fn history_limit(facts: &Facts, bytes: u64, percent: u64) -> u64 {
+    let reserve = 2 * needed_bytes(facts.snapshot, facts.total) + facts.log_limit.min(facts.total / 4);
+    (facts.free + facts.reclaimable + bytes).saturating_sub(reserve).min(facts.total / 100 * percent)
+}
+
 /// The seconds that the next snapshot takes: from now on, and in all.
 struct Forecast {
     rest: f64,

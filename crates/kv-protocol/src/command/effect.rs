@@ -3,7 +3,11 @@
 //!
 //! ```text
 //!   3 | time (ms; 0 leaves the time as it is) | effect | effect | ...       since version 7
+//!   4 | time | effect | detail | effect | ...                               since version 11
 //! ```
+//!
+//! The second form is a *detailed* entry, for the readers of `CHANGES`. While an entry of the first
+//! form with a time also removes some expired keys, a detailed one removes only what it names.
 //!
 //! An effect keeps its meaning for ever. A new kind needs a new version of the application.
 
@@ -21,6 +25,7 @@ use super::write::{Outcome, Session};
 
 /// First byte of an entry with effects.
 const EFFECTS: u8 = 3;
+const DETAILED: u8 = 4;
 
 /// The effects of one entry, in order. Most have one, and a receipt if they were forwarded.
 pub type Effects = SmallVec<[Effect; 2]>;
@@ -64,6 +69,11 @@ pub enum Effect<B = Bytes> {
     /// Marks the removals of its entry as evictions, since version 10. It is the last effect of its
     /// entry.
     Evictions,
+    /// Marks the changes of its entry as the removal of what has expired, since version 11. It is
+    /// the last effect of its entry.
+    Expiries,
+    /// Changes nothing, and informs the readers of changes, since version 11.
+    Detail(B),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +92,13 @@ pub fn put_header(out: &mut Vec<u8>, time: Option<u64>) {
     put_varint(out, time.unwrap_or(0));
 }
 
+/// Begins a detailed entry.
+#[inline]
+pub fn put_detailed_header(out: &mut Vec<u8>, time: u64) {
+    out.push(DETAILED);
+    put_varint(out, time);
+}
+
 /// Returns the time of an entry and a reader of its effects. `None` for another kind of entry.
 #[inline(always)]
 pub fn read_entry(entry: &Bytes) -> Result<Option<(Option<u64>, EffectReader<'_>)>, DecodeError> {
@@ -95,19 +112,19 @@ pub fn read_entry_in<'a>(
     source: &'a Bytes,
     entry: &'a [u8],
 ) -> Result<Option<(Option<u64>, EffectReader<'a>)>, DecodeError> {
-    let Some(mut rest) = entry.strip_prefix(&[EFFECTS]) else { return Ok(None) };
+    let Some((&form @ (EFFECTS | DETAILED), mut rest)) = entry.split_first() else { return Ok(None) };
     let time = Some(take_varint(&mut rest)?).filter(|time| *time > 0);
-    Ok(Some((time, EffectReader { source, rest })))
+    Ok(Some((time, EffectReader { source, rest, is_detailed: form == DETAILED })))
 }
 
 /// Reads effects that stand one after the other.
 pub fn take_all(bytes: Bytes) -> Result<Effects, DecodeError> {
-    EffectReader { source: &bytes, rest: &bytes }.into_owned()
+    EffectReader { source: &bytes, rest: &bytes, is_detailed: false }.into_owned()
 }
 
 /// As [`take_all`], with effects that borrow their keys and values.
 pub fn borrow_all(bytes: &Bytes) -> Result<Vec<Effect<&[u8]>>, DecodeError> {
-    let mut reader = EffectReader { source: bytes, rest: bytes };
+    let mut reader = EffectReader { source: bytes, rest: bytes, is_detailed: false };
     std::iter::from_fn(|| (!reader.is_empty()).then(|| reader.take())).collect()
 }
 
@@ -148,6 +165,8 @@ impl<B: AsRef<[u8]>> Effect<B> {
             }
             Effect::Author(author) => Effect::Author(author),
             Effect::Evictions => Effect::Evictions,
+            Effect::Expiries => Effect::Expiries,
+            Effect::Detail(ref detail) => Effect::Detail(to(detail)),
         }
     }
 
@@ -241,6 +260,11 @@ impl<B: AsRef<[u8]>> Effect<B> {
                 put_varint(out, *author);
             }
             Effect::Evictions => out.push(15),
+            Effect::Expiries => out.push(16),
+            Effect::Detail(detail) => {
+                out.push(17);
+                put_bytes(out, detail.as_ref());
+            }
         }
     }
 }
@@ -258,6 +282,8 @@ pub struct EffectReader<'a> {
     source: &'a Bytes,
     /// The part of `source` that is not read yet.
     rest: &'a [u8],
+    /// See the module's documentation.
+    pub is_detailed: bool,
 }
 
 impl<'a> EffectReader<'a> {
@@ -345,6 +371,8 @@ impl<'a> EffectReader<'a> {
                 reply: self.bytes("reply", MAX_VALUE_BYTES)?,
             },
             15 => Effect::Evictions,
+            16 => Effect::Expiries,
+            17 => Effect::Detail(self.bytes("detail", usize::MAX)?),
             tag => return Err(DecodeError::Tag { what: "effect", tag }),
         })
     }
@@ -422,6 +450,8 @@ mod tests {
             Effect::Kept { request_id: 1 << 58, reply: key.clone(), deadline: 1 << 41 },
             Effect::Author(1 << 59),
             Effect::Evictions,
+            Effect::Expiries,
+            Effect::Detail(key.clone()),
             Effect::Remove { database: 5, key },
             Effect::Flush { database: 6 },
             Effect::Remember(Box::new(Remembered {

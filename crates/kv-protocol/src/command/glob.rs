@@ -103,6 +103,21 @@ pub fn literal_prefix(pattern: &[u8]) -> Vec<u8> {
     }
 }
 
+/// The runs of bytes that every match contains.
+pub fn literals(mut pattern: &[u8]) -> Vec<Vec<u8>> {
+    let mut runs = vec![Vec::new()];
+    while let [first, ..] = *pattern {
+        let (element, rest) = pattern.split_at(one(pattern, 0).1.min(pattern.len()));
+        match first {
+            b'*' | b'?' | b'[' => runs.push(Vec::new()),
+            _ => runs.last_mut().expect("there is a run").extend(element.last()),
+        }
+        pattern = rest;
+    }
+    runs.retain(|run| !run.is_empty());
+    runs
+}
+
 /// Matches `byte` against the first element of `pattern`, which is no star. Returns the verdict and
 /// the element's length.
 #[inline]

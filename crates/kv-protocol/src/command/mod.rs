@@ -51,6 +51,8 @@ pub mod random;
 
 pub mod reserved;
 
+pub mod resp;
+
 pub mod span;
 pub mod stop;
 

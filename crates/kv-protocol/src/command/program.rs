@@ -451,7 +451,9 @@ pub enum Body {
     },
     Programs(ProgramBatch),
     /// See [`set_back`].
-    SetBack,
+    SetBack {
+        removes: bool,
+    },
 }
 
 impl Entry {
@@ -477,7 +479,7 @@ impl Entry {
                 command: Command::take(&mut reader)?,
             },
             // 4 and 5 stay unused: development builds have written them.
-            6 => Body::SetBack,
+            tag @ (6 | 7) => Body::SetBack { removes: tag == 6 },
             tag => return Err(DecodeError::Tag { what: "entry", tag }),
         };
         reader.finish()?;
@@ -507,11 +509,12 @@ pub fn bounded(time: u64, value_bytes: usize, command: &Command) -> Bytes {
 }
 
 /// The entry that sets the time of the log back to `time`. No other entry does that. While expired
-/// keys wait for their removal, it only removes some of them: they would exist again.
-pub fn set_back(time: u64) -> Bytes {
+/// keys wait for their removal, it leaves the time: they would exist again. It then `removes` some
+/// of them, or since version 11 does nothing.
+pub fn set_back(time: u64, removes: bool) -> Bytes {
     let mut out = vec![STAMPED];
     put_varint(&mut out, time);
-    out.push(6);
+    out.push(if removes { 6 } else { 7 });
     Bytes::from(out)
 }
 

@@ -52,15 +52,17 @@ pub const SETTING: &str = "setting";
 pub const REPLY: &str = "reply";
 pub const STAGED: &str = "staged";
 
-/// The mark that the first reader of `CHANGES` stores, so that all nodes keep their history.
+/// The marks with the times until and since which the cluster has readers of `CHANGES`, in
+/// milliseconds since 1970. The readers move the first one ahead.
 pub const READERS_SETTING: &str = "changes-readers";
+pub const READERS_SINCE_SETTING: &str = "changes-since";
 
 /// The mark that is 1 while the cluster has Sentinel clients.
 pub const SENTINEL_SETTING: &str = "sentinel";
 
 /// The marks: what a cluster notes about its own clients. They are stored as settings, but no user
 /// sets them, and they are not [data](is_data).
-const MARKS: [&str; 2] = [READERS_SETTING, SENTINEL_SETTING];
+const MARKS: [&str; 3] = [READERS_SETTING, READERS_SINCE_SETTING, SENTINEL_SETTING];
 
 /// The key of a kind and a name.
 pub fn key(kind: &str, name: &[u8]) -> Bytes {

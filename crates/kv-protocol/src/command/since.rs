@@ -33,6 +33,9 @@ pub const DATABASE_RULES_SINCE: u16 = 11;
 /// The first version that compares the shared keys of two shards by a checksum.
 pub const SHARED_CHECKSUM_SINCE: u16 = 11;
 
+/// The first version that reads detailed entries, and serves `CHANGES` from the log.
+pub const DETAILS_SINCE: u16 = 11;
+
 /// The version of the application that all members understand. A stored list may record a version
 /// below [`OLDEST_VERSION`], or none. Such a member takes part only after its upgrade.
 pub fn lowest_version(members: &raft_core::core::Membership) -> u16 {

@@ -36,6 +36,10 @@ pub struct Map {
     /// Slots that stayed with their source, although a lost target may have served them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rollbacks: Vec<Loss>,
+    /// The peer ports of the shards that were removed last. Readers of changes need the end of
+    /// their logs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub retired: Vec<(ShardId, Vec<String>)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,6 +129,13 @@ impl Map {
         self.last_id += 1;
         self.shards.insert(self.last_id, Shard { name, nodes, ..Shard::default() });
         Ok(self.last_id)
+    }
+
+    /// Takes a shard without slots out of the map.
+    pub fn retire(&mut self, id: ShardId) {
+        const MAX_RETIRED: usize = 64;
+        self.retired.extend(self.shards.remove(&id).map(|shard| (id, shard.nodes)));
+        self.retired.drain(..self.retired.len().saturating_sub(MAX_RETIRED));
     }
 
     /// Gives the goal of a shard to those with the fewest slots.

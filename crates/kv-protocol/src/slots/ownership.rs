@@ -121,6 +121,13 @@ pub struct Ownership {
     /// 0 at first, and random after each recovery or replacement.
     #[serde(default, skip_serializing_if = "is_default")]
     pub incarnation: u64,
+    /// For readers of changes: the last entry that has changed `slots`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub changed_at: u64,
+    /// For readers of changes: the latest moves that have brought it slots while it had none, each
+    /// with its entry.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub beginnings: Vec<(u64, u64)>,
 }
 
 impl Ownership {

@@ -19,11 +19,24 @@ pub enum Visibility {
     Listed,
 }
 
+/// For each type, the command that shows a whole value, and the commands of `CHANGES` that write
+/// one by their beginnings.
+const READS: [(&[&str], &[&str]); 6] = [
+    (&["get"], &["SET"]),
+    (&["hgetall"], &["H"]),
+    (&["lrange", "0", "-1"], &["L", "R"]),
+    (&["smembers"], &["SADD", "SREM"]),
+    (&["zrange", "0", "-1"], &["Z"]),
+    (&["xrange", "-", "+"], &["X"]),
+];
+
 /// The rights of a user to each database. It is made once for many keys.
 pub struct Sight<'a> {
     user: &'a User,
     /// For each database, the visibility of the keys that the user's patterns let it read.
     databases: [Visibility; DATABASES as usize],
+    /// Which of [`READS`] have another name, or none.
+    is_renamed: [bool; READS.len()],
 }
 
 impl<'a> Sight<'a> {
@@ -41,7 +54,8 @@ impl<'a> Sight<'a> {
                 Visibility::Unlisted
             }
         };
-        Sight { user, databases: std::array::from_fn(|database| visibility(database as u8)) }
+        let is_renamed = READS.map(|(read, _)| renames.hides(read[0]));
+        Sight { user, is_renamed, databases: std::array::from_fn(|database| visibility(database as u8)) }
     }
 
     /// Adds the database of a connection. It stays selected when its user changes, or loses the
@@ -69,6 +83,21 @@ impl<'a> Sight<'a> {
     /// Whether the user may be shown every name, so that no key needs a check.
     pub fn shows_everything(&self) -> bool {
         self.user.has_all_data() && self.databases.iter().all(|it| *it == Visibility::Listed)
+    }
+
+    /// Whether the user may be shown every name and value.
+    pub fn shows_all_values(&self) -> bool {
+        self.shows_everything() && !self.is_renamed.contains(&true)
+    }
+
+    /// Whether the user may be shown the arguments of a `command` that writes a key.
+    pub fn shows_value(&self, database: u8, key: &[u8], command: &[u8]) -> bool {
+        let writes = |(_, starts): &(_, &[&str])| starts.iter().any(|it| command.starts_with(it.as_bytes()));
+        READS.iter().position(writes).is_none_or(|kind| {
+            let mut words = Vec::from_iter(READS[kind].0.iter().map(|word| word.as_bytes()));
+            words.insert(1, key);
+            !self.is_renamed[kind] && self.user.check(database, &&words[..]).is_ok()
+        })
     }
 
     /// Whether the user may select a database and list its keys.

@@ -52,6 +52,8 @@ pub(crate) struct EntryChanges {
     pub(crate) index: u64,
     /// The time that it gives the log; 0 leaves that as it is.
     pub(crate) time: u64,
+    /// A detailed entry removes only the expired keys that it names.
+    pub(crate) is_detailed: bool,
     pub(crate) changes: Span,
     pub(crate) notes: Span,
     /// A bit for each database of which nothing stays but what is in `changes`.
@@ -68,7 +70,7 @@ pub(crate) enum Note {
     Served { request_id: u64, reply: Bytes },
     Receipt { request_id: u64, answers: Range<usize> },
     Author(u64),
-    Evictions,
+    Expiries,
 }
 
 /// It is small, because a busy node's sets exceed the cache.
@@ -273,6 +275,15 @@ impl<'a> Changed<'a> {
                 own.insert(Datum { item: self.set.run(step).item(step.version as usize), hash: None }),
             ),
         })
+    }
+
+    /// See [`HeldValue::due`].
+    #[inline]
+    pub(super) fn due(self) -> u64 {
+        match &self.change.content {
+            Content::Edited(step) => self.set.run(step).deadline,
+            _ => self.value(&mut None).map_or(0, |value| value.due()),
+        }
     }
 
     pub(crate) fn item(self) -> Option<Item> {

@@ -1,4 +1,4 @@
-//! The history: the latest changes of keys, for watches and for `CHANGES`.
+//! The history: the latest changes of database 0, for watches.
 //!
 //! ```text
 //!   the writer notes changes ──► Fresh ──► publish ──► batch, batch, batch ──► copies of some changes ──► a watch
@@ -14,10 +14,7 @@
 //! leader, as many as the limit allows. They are no part of the state.
 //!
 //! Watches cannot read the log, because it has effects such as patches, whose result depends on the
-//! state. So each change is copied once. Only watches get values, and only for database 0.
-
-mod listing;
-mod sieve;
+//! state. So each change is copied once.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -33,12 +30,10 @@ use super::change_set::{Changed, make_room};
 use super::page::HeldValue;
 use super::patched::{Patched, Replay};
 
-pub use listing::{Happening, KeyChange, Listing, Selection};
-
 /// Bytes of changes that are kept unless the node says otherwise.
 const DEFAULT_LIMIT: usize = 32 << 20;
 
-/// Until the history has a reader, a node whose limit was not raised keeps only this part of the
+/// Until the history has a watch, a node whose limit was not raised keeps only this part of the
 /// size of its data, and at least [`MIN_UNWATCHED_BYTES`].
 const UNWATCHED_SHARE: u64 = 16;
 const MIN_UNWATCHED_BYTES: usize = 2 << 20;
@@ -79,7 +74,6 @@ struct Record {
     /// [`ChangeChunk::large`].
     value_bytes: u32,
     kind: Kind,
-    database: u8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,9 +81,9 @@ enum Kind {
     Set,
     /// The value is long or was patched, and stands in [`ChangeChunk::large`].
     SetLarge,
-    /// A collection, or a key of another database than 0. Its versions are not kept.
+    /// A collection. Its versions are not kept.
     Changed,
-    Removed(Happening),
+    Removed,
     AllRemoved,
 }
 
@@ -100,8 +94,6 @@ struct ChangeChunk {
     packed: Vec<u8>,
     large: Vec<Patched>,
     large_bytes: usize,
-    /// The time of the log when its first changes were published.
-    time: u64,
 }
 
 impl ChangeChunk {
@@ -127,19 +119,19 @@ impl ChangeChunk {
     }
 
     #[inline(always)]
-    fn push(&mut self, revision: u64, kind: Kind, (database, key): (u8, &[u8]), deadline: u64, value: &[u8]) {
+    fn push(&mut self, revision: u64, kind: Kind, key: &[u8], deadline: u64, value: &[u8]) {
         let start = self.packed.len() as u32;
         let key_bytes = key.len() as u32;
         let value_bytes = value.len() as u32;
         self.packed.extend_from_slice(key);
         self.packed.extend_from_slice(value);
-        self.records.push(Record { revision, deadline, start, key_bytes, value_bytes, kind, database });
+        self.records.push(Record { revision, deadline, start, key_bytes, value_bytes, kind });
     }
 
     /// `bytes` is the memory of the value that no other one of the batch shares.
     #[inline(never)]
     fn push_large(&mut self, revision: u64, key: &[u8], deadline: u64, value: Patched, bytes: usize) {
-        self.push(revision, Kind::SetLarge, (0, key), deadline, &[]);
+        self.push(revision, Kind::SetLarge, key, deadline, &[]);
         if let Some(record) = self.records.last_mut() {
             record.value_bytes = self.large.len() as u32;
         }
@@ -185,7 +177,7 @@ impl ChangeChunk {
         let first = self.records.partition_point(|record| record.revision < cursor.revision);
         for record in &self.records[first..] {
             let key = self.key(record);
-            if record.database != 0 || record.kind != Kind::AllRemoved && !scope.has(key) {
+            if record.kind != Kind::AllRemoved && !scope.has(key) {
                 continue;
             }
             if record.revision != revision {
@@ -225,7 +217,7 @@ impl ChangeChunk {
                 Event::Set { key, value: replay.string(&self.large[record.value_bytes as usize]), deadline }
             }
             Kind::Changed => Event::Changed { key },
-            Kind::Removed(_) => Event::Removed { key },
+            Kind::Removed => Event::Removed { key },
             Kind::AllRemoved => Event::AllRemoved,
         }
     }
@@ -243,10 +235,6 @@ pub(crate) struct Fresh {
 }
 
 impl Fresh {
-    pub(crate) fn len(&self) -> usize {
-        self.batch.records.len()
-    }
-
     /// The shard has gained or lost slots.
     pub(crate) fn note_epoch(&mut self, epoch: SlotEpoch) {
         self.epochs.push(Arc::new(epoch));
@@ -259,28 +247,23 @@ impl Fresh {
     }
 
     #[inline(always)]
-    pub(crate) fn note_set(&mut self, revision: u64, database: u8, key: &[u8], held: &HeldValue<'_>) {
-        if database != 0 {
-            return self.note_changed(revision, database, key);
-        }
+    pub(crate) fn note_set(&mut self, revision: u64, key: &[u8], held: &HeldValue<'_>) {
         let is_short_string = held.kind.is_none() && held.value.len() < LARGE_BYTES;
         match held.datum.map(|datum| &datum.item.value) {
             Some(value) if !is_short_string && value.string_len().is_some() => {
                 self.batch.push_large(revision, key, held.deadline, Patched::whole(value), value.len())
             }
-            _ if held.kind.is_none() => {
-                self.batch.push(revision, Kind::Set, (0, key), held.deadline, held.value)
-            }
-            _ => self.note_changed(revision, 0, key),
+            _ if held.kind.is_none() => self.batch.push(revision, Kind::Set, key, held.deadline, held.value),
+            _ => self.note_changed(revision, key),
         }
     }
 
     /// Notes a version that the store does not get.
     #[inline(always)]
     pub(crate) fn note_skipped(&mut self, change: Changed<'_>) {
-        match change.patched().filter(|_| change.database() == 0) {
+        match change.patched() {
             Some((value, deadline)) => self.note_patched(change.index(), change.key(), deadline, value),
-            None => self.note_changed(change.index(), change.database(), change.key()),
+            None => self.note_changed(change.index(), change.key()),
         }
     }
 
@@ -291,16 +274,16 @@ impl Fresh {
         self.batch.push_large(revision, key, deadline, value, bytes);
     }
 
-    pub(crate) fn note_changed(&mut self, revision: u64, database: u8, key: &[u8]) {
-        self.batch.push(revision, Kind::Changed, (database, key), 0, &[]);
+    pub(crate) fn note_changed(&mut self, revision: u64, key: &[u8]) {
+        self.batch.push(revision, Kind::Changed, key, 0, &[]);
     }
 
-    pub(crate) fn note_removed(&mut self, revision: u64, database: u8, key: &[u8], how: Happening) {
-        self.batch.push(revision, Kind::Removed(how), (database, key), 0, &[]);
+    pub(crate) fn note_removed(&mut self, revision: u64, key: &[u8]) {
+        self.batch.push(revision, Kind::Removed, key, 0, &[]);
     }
 
-    pub(crate) fn note_all_removed(&mut self, revision: u64, database: u8) {
-        self.batch.push(revision, Kind::AllRemoved, (database, &[]), 0, &[]);
+    pub(crate) fn note_all_removed(&mut self, revision: u64) {
+        self.batch.push(revision, Kind::AllRemoved, &[], 0, &[]);
     }
 
     /// Notes that some changes until `revision` are not known.
@@ -355,9 +338,8 @@ pub struct Changes {
     news: Notify,
     /// From there to the watches.
     notifier: Notify,
-    sieve: sieve::Sieve,
-    /// A watch holds a permit while it sends a large value, and a reader while it lists a large
-    /// entry.
+    /// A watch holds a permit while it sends a large value, and a reader of the log while it
+    /// lists a large entry.
     pub large_parts: Semaphore,
 }
 
@@ -378,8 +360,6 @@ impl Drop for Watching<'_> {
 struct Kept {
     batches: VecDeque<Arc<ChangeChunk>>,
     bytes: usize,
-    /// The sum of all increases of `bytes`. It wraps.
-    added_bytes: usize,
     oldest: u64,
     next: u64,
     /// In the order of the log, and never none. What has led to the first one is not known.
@@ -398,7 +378,6 @@ impl Kept {
         Kept {
             batches: VecDeque::new(),
             bytes: 0,
-            added_bytes: 0,
             oldest: next,
             next,
             epochs,
@@ -409,7 +388,7 @@ impl Kept {
 
     /// Adds the changes of a publication: to the last batch, if that has at most `joined` bytes
     /// then and no reader looks at it. `batch` is empty afterwards.
-    fn add(&mut self, batch: &mut ChangeChunk, joined: usize, time: u64) {
+    fn add(&mut self, batch: &mut ChangeChunk, joined: usize) {
         let bytes = batch.filled_bytes();
         let is_short = bytes <= joined / 8;
         let may_join = is_short && self.was_short;
@@ -432,7 +411,7 @@ impl Kept {
             new
         };
         self.bytes += new.bytes();
-        self.batches.push_back(Arc::new(ChangeChunk { time, ..new }));
+        self.batches.push_back(Arc::new(new));
     }
 }
 
@@ -447,7 +426,6 @@ impl Changes {
             was_watched: AtomicBool::new(false),
             news: Notify::new(),
             notifier: Notify::new(),
-            sieve: sieve::Sieve::default(),
             large_parts: Semaphore::new(MAX_LARGE_PARTS),
         }
     }
@@ -471,27 +449,15 @@ impl Changes {
         self.notify();
     }
 
-    /// Lets the history reach its limit from now on, because it has a reader.
-    pub(crate) fn keep_all(&self) {
-        self.was_watched.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether the history has had a reader.
+    /// Whether the history has had a watch.
     pub(crate) fn keeps_all(&self) -> bool {
         self.was_watched.load(Ordering::Relaxed)
     }
 
-    /// The time of the log at the oldest change; `None` if there is none.
-    pub fn oldest_time(&self) -> Option<u64> {
-        self.kept.lock(|kept| kept.batches.front().map(|batch| batch.time))
-    }
-
     /// Everything until entry `index` is applied, and `fresh` has the changes since the last call.
-    /// `time` is that of the log.
-    pub(crate) fn publish(&self, index: u64, fresh: &mut Fresh, data_bytes: u64, time: u64) {
+    pub(crate) fn publish(&self, index: u64, fresh: &mut Fresh, data_bytes: u64) {
         let lost = std::mem::take(&mut fresh.lost);
         fresh.runs.clear();
-        let has_news = !fresh.batch.records.is_empty() || lost > 0 || !fresh.epochs.is_empty();
         let mut limit = self.limit();
         if self.limit.load(Ordering::Relaxed) <= DEFAULT_LIMIT && !self.keeps_all() {
             limit = limit.min(MIN_UNWATCHED_BYTES.max((data_bytes / UNWATCHED_SHARE) as usize));
@@ -509,9 +475,7 @@ impl Changes {
                 kept.oldest = lost + 1;
             }
             if !fresh.batch.records.is_empty() {
-                let before = kept.bytes;
-                kept.add(&mut fresh.batch, joined, time);
-                kept.added_bytes = kept.added_bytes.wrapping_add(kept.bytes.saturating_sub(before));
+                kept.add(&mut fresh.batch, joined);
             }
             while kept.bytes > limit && kept.batches.len() > 1 {
                 let oldest = kept.batches.pop_front().expect("there are two");
@@ -530,7 +494,7 @@ impl Changes {
         }
         drop(gone);
         // A watch that begins now looks after it is counted.
-        if has_news && self.watches.load(Ordering::SeqCst) > 0 {
+        if self.watches.load(Ordering::SeqCst) > 0 {
             self.notify();
         }
     }
@@ -545,22 +509,26 @@ impl Changes {
     pub fn relay(&self) -> usize {
         self.news.wait();
         self.notifier.notify_all();
-        self.sift();
         self.watches.load(Ordering::SeqCst)
     }
 
-    /// Wakes all watches and readers.
+    /// Wakes all watches.
     pub fn wake_all(&self) {
-        self.sieve.wake_all();
         self.notifier.notify_all();
     }
 
     /// Begins a watch. `None` if there are `most` already.
     pub fn begin_watch(&self, most: usize) -> Option<Watching<'_>> {
-        self.keep_all();
+        self.was_watched.store(true, Ordering::Relaxed);
         let watching = Watching(self);
         // Dropped if it is one too many.
         (self.watches.fetch_add(1, Ordering::SeqCst) < most).then_some(watching)
+    }
+
+    /// Has [`Changes::notifier`] report each publication, for a reader of the log.
+    pub fn listen(&self) -> Watching<'_> {
+        self.watches.fetch_add(1, Ordering::SeqCst);
+        Watching(self)
     }
 
     /// A wait for changes: it sees those that are published from now on.
@@ -610,7 +578,7 @@ impl Changes {
         }
     }
 
-    /// Returns the first batch with changes from `revision` on, and [`Changes::end`].
+    /// Returns the first batch with changes from `revision` on, and the revision after the last one.
     fn batch_from(&self, revision: u64) -> Result<(Option<Arc<ChangeChunk>>, u64), Compacted> {
         self.kept.lock(|kept| {
             if revision < kept.oldest {

@@ -65,6 +65,8 @@ pub struct Database {
     names: Names,
     /// The entries that the [expiry index](super::deadlines) has for the keys with a TTL.
     volatile: Spin<Arc<KeySet>>,
+    /// Its entries for the hashes of which only fields expire.
+    volatile_fields: Spin<Arc<KeySet>>,
     /// The newest revision that has removed all keys at once. Versions before it are removed later,
     /// see [`Database::sweep`].
     emptied: AtomicU64,
@@ -153,6 +155,7 @@ impl Database {
             preserved: Preserved::default(),
             names: Names::new(number == RESERVED_DATABASE),
             volatile: Spin::new(Arc::new(KeySet::new())),
+            volatile_fields: Spin::new(Arc::new(KeySet::new())),
             emptied: AtomicU64::new(0),
             emptied_before: Spin::new(Vec::new()),
             pass: Spin::default(),
@@ -169,8 +172,20 @@ impl Database {
         self.past.memory_bytes() as u64 + self.preserved.memory_bytes()
     }
 
-    pub(super) fn set_volatile(&self, entries: Arc<KeySet>) {
+    pub(super) fn set_volatile(&self, entries: Arc<KeySet>, of_fields: Arc<KeySet>) {
         self.volatile.lock(|volatile| *volatile = entries);
+        self.volatile_fields.lock(|volatile| *volatile = of_fields);
+    }
+
+    /// Calls `visit` for each key that may have expired at `time`, or whose fields may have, until
+    /// it returns false. The caller has a pin, so that the index is not discarded.
+    pub(super) fn visit_due(&self, time: u64, mut visit: impl FnMut(&[u8]) -> bool) {
+        for entries in [&self.volatile_fields, &self.volatile] {
+            entries.lock(|entries| Arc::clone(entries)).visit(Bound::Unbounded, |entry| {
+                let (due, key) = due::parts(entry);
+                due <= time && visit(key)
+            });
+        }
     }
 
     /// Returns a random one of all keys, or of those with a TTL. It may have changed or be gone.

@@ -36,7 +36,7 @@ pub(crate) struct Deadlines {
     /// The keys with a TTL. Eviction samples them, see [`Database::sample`].
     with_ttl: Arc<KeySet>,
     /// The hashes of which only fields expire.
-    without_ttl: KeySet,
+    without_ttl: Arc<KeySet>,
     /// The time of the first entry; `u64::MAX` if there is none.
     first: u64,
     /// The hash of a key chooses its bucket. There are none until a deadline moves later.
@@ -71,8 +71,9 @@ impl Deadlines {
     /// No deadlines, in place of those that `database` has had.
     pub(crate) fn new(database: &Database) -> Deadlines {
         let with_ttl = Arc::new(KeySet::new());
-        database.set_volatile(Arc::clone(&with_ttl));
-        Deadlines { with_ttl, without_ttl: KeySet::new(), first: u64::MAX, postponed: Vec::new() }
+        let without_ttl = Arc::new(KeySet::new());
+        database.set_volatile(Arc::clone(&with_ttl), Arc::clone(&without_ttl));
+        Deadlines { with_ttl, without_ttl, first: u64::MAX, postponed: Vec::new() }
     }
 
     /// Sets the keys, of which it has none yet.
@@ -180,7 +181,7 @@ impl Deadlines {
     /// Returns the first entries that are not after `time`, up to `most`.
     pub(crate) fn entries_until(&self, time: u64, most: usize) -> Vec<Entry> {
         let mut entries = Vec::with_capacity(most);
-        for keys in [&*self.with_ttl, &self.without_ttl] {
+        for keys in [&self.with_ttl, &self.without_ttl] {
             let end = entries.len() + most;
             keys.visit_first(|entry| {
                 let is_due = parts(entry).0 <= time;
@@ -213,7 +214,7 @@ impl Deadlines {
     }
 
     fn insert(&mut self, due: Due, key: &[u8]) {
-        let keys = if due.has_ttl { &*self.with_ttl } else { &self.without_ttl };
+        let keys = if due.has_ttl { &self.with_ttl } else { &self.without_ttl };
         keys.insert(&entry(due.time, key));
         self.first = self.first.min(due.time);
     }

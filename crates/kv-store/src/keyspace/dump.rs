@@ -18,6 +18,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use bytes::Bytes;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::reserved::RESERVED_DATABASE;
+use kv_protocol::command::resp::put;
 use kv_protocol::slots::{FIRST_SHARD, Ownership, Slots, slot};
 use kv_values::value::Value;
 
@@ -332,13 +333,4 @@ fn put_key(commands: &mut Vec<u8>, key: &Bytes, Item { value, deadline }: &Item,
         (None, Value::String(_)) => unreachable!("a string has its bytes"),
     }
     0
-}
-
-fn put(commands: &mut Vec<u8>, words: &[&[u8]]) {
-    commands.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-    for word in words {
-        commands.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        commands.extend_from_slice(word);
-        commands.extend_from_slice(b"\r\n");
-    }
 }

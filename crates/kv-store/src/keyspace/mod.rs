@@ -106,6 +106,7 @@ pub(crate) mod store;
 
 mod defragmentation;
 pub mod dump;
+pub mod feed;
 pub(crate) mod pending;
 mod subscriber_counts;
 pub mod usage;
@@ -114,7 +115,7 @@ pub mod write_batch;
 pub use kv_protocol::command::reserved::{self, RESERVED_DATABASE, USERS, is_hidden};
 
 pub use change_set::ChangeSet;
-pub use changes::{Compacted, Happening, KeyChange, Listing, Selection, WatchCursor};
+pub use changes::{Compacted, WatchCursor};
 pub use defragmentation::Defragmentation;
 pub use dump::{Dump, Totals};
 pub use effort::RestartTime;
@@ -123,7 +124,7 @@ pub use item::Item;
 pub use pending::Pending;
 pub use pin::Pin;
 pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};
-pub use store::{ApplyThrottle, Store};
+pub use store::{ApplyThrottle, Stopwatch, Store};
 pub use subscriber_counts::SubscriberCounts;
 pub use summary::Summary;
 pub use view::View;

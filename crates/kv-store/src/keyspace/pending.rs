@@ -162,7 +162,13 @@ impl Pending {
 
     /// Ends the open entry, which has `entry_bytes` in the log. Returns what it has allocated.
     #[inline(always)]
-    pub(super) fn seal(&mut self, time: u64, entry_bytes: usize, growth: &[(u8, i64)]) -> usize {
+    pub(super) fn seal(
+        &mut self,
+        time: u64,
+        is_detailed: bool,
+        entry_bytes: usize,
+        growth: &[(u8, i64)],
+    ) -> usize {
         let OpenEntry { index, emptied, allocated, changes, notes, .. } = self.entry;
         assert!(
             index > self.last.max(self.applied),
@@ -175,6 +181,7 @@ impl Pending {
         let sealed = EntryChanges {
             index,
             time,
+            is_detailed,
             changes: (changes..self.open.changes.len()).into(),
             notes: (notes..self.open.notes.len()).into(),
             emptied,

@@ -2,7 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
+use fiber_runtime::sync::Spin;
 use kv_protocol::command::{Read, ReadOutcome};
 use kv_protocol::slots::Routes;
 use kv_values::budget::Budget;
@@ -25,6 +27,16 @@ pub trait ApplyThrottle: std::fmt::Debug + Send + Sync {
     fn after_publication(&self, bytes: usize);
 }
 
+/// Takes the time that commands have run, for `HOTKEYS`.
+pub trait Stopwatch: std::fmt::Debug + Send + Sync {
+    fn now(&self) -> Instant;
+    /// Once it is false, no further command is timed.
+    fn is_running(&self) -> bool;
+    fn note(&self, database: u8, words: &[&[u8]], took: Duration);
+}
+
+type SharedStopwatch = Option<Arc<dyn Stopwatch>>;
+
 /// The shared read side of the state machine. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Store {
@@ -41,6 +53,8 @@ pub struct Store {
     routes: Arc<PerThread<Option<Arc<Routes>>>>,
     /// Until it is set, `routes` has none, and needs no lock.
     has_had_routes: Arc<AtomicBool>,
+    /// The flag is set while a stopwatch may run. Relaxed: it publishes nothing.
+    stopwatch: Arc<(AtomicBool, Spin<SharedStopwatch>)>,
 }
 
 impl Store {
@@ -56,6 +70,7 @@ impl Store {
             offers: Arc::default(),
             routes: Arc::default(),
             has_had_routes: Arc::default(),
+            stopwatch: Arc::default(),
             budget,
             clock,
         }
@@ -85,6 +100,27 @@ impl Store {
     #[inline]
     pub fn keys(&self) -> Option<View> {
         Some(self.view()).filter(|view| !view.contents.is_vacated)
+    }
+
+    /// What times the commands of the next write batches.
+    #[inline]
+    pub fn stopwatch(&self) -> Option<Arc<dyn Stopwatch>> {
+        let (is_set, stopwatch) = &*self.stopwatch;
+        let own = is_set.load(Ordering::Relaxed).then(|| stopwatch.lock(|own| own.clone()))??;
+        if own.is_running() {
+            return Some(own);
+        }
+        stopwatch.lock(|newest| {
+            is_set.fetch_and(!newest.as_ref().is_some_and(|it| Arc::ptr_eq(it, &own)), Ordering::Relaxed)
+        });
+        None
+    }
+
+    pub fn set_stopwatch(&self, stopwatch: Option<Arc<dyn Stopwatch>>) {
+        drop(self.stopwatch.1.lock(|own| {
+            self.stopwatch.0.store(stopwatch.is_some(), Ordering::Relaxed);
+            std::mem::replace(own, stopwatch)
+        }));
     }
 
     /// The latest changes, for watches.

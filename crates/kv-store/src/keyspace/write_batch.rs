@@ -10,6 +10,7 @@
 //! A command changes data only through [`WriteBatch::apply`], and so does the state machine. A read
 //! gets a write batch of a past revision, and makes no changes.
 
+mod details;
 mod effects;
 mod held;
 mod listing;
@@ -40,6 +41,7 @@ use super::pending::{Growth, Pending};
 use super::pin::Pin;
 use super::reserved::is_hidden;
 use super::stamp::{ScriptStamp, Stamping};
+use super::store::Stopwatch;
 use super::subscriber_counts::SubscriberCounts;
 use super::summary::{Counts, Summary};
 use super::usage::Tick;
@@ -67,6 +69,10 @@ pub struct WriteBatch<'a> {
     pending: Option<&'a mut Pending>,
     /// The time in the header of the entry; 0 if it has none.
     entry_time: u64,
+    /// Whether the entry is [detailed](kv_protocol::command::effect).
+    is_detailed: bool,
+    /// Set while commands are timed.
+    pub stopwatch: Option<Arc<dyn Stopwatch>>,
     first_key: lookup::FirstKey,
     pub(crate) container: Container,
     bounds: Bounds,
@@ -160,6 +166,7 @@ struct Writer<'a> {
     adds_data: bool,
     /// See [`WriteBatch::claim_revision`].
     is_claimed: bool,
+    details: details::Details,
 }
 
 impl<'a> WriteBatch<'a> {
@@ -182,6 +189,8 @@ impl<'a> WriteBatch<'a> {
             database: 0,
             pending: None,
             entry_time: 0,
+            is_detailed: false,
+            stopwatch: None,
             first_key: lookup::FirstKey::default(),
             container: Container::default(),
             bounds: Bounds::WIDEST,
@@ -220,7 +229,8 @@ impl<'a> WriteBatch<'a> {
 
     /// Begins committed entry `index`, which has `entry_time` in its header, or 0.
     #[inline(always)]
-    pub(crate) fn begin_committed(&mut self, index: u64, entry_time: u64) {
+    pub(crate) fn begin_committed(&mut self, index: u64, entry_time: u64, is_detailed: bool) {
+        self.is_detailed = is_detailed;
         self.index = index;
         self.time = self.time.max(entry_time);
         self.now = self.time;
@@ -266,6 +276,7 @@ impl<'a> WriteBatch<'a> {
             growth: Growth::new(),
             adds_data: false,
             is_claimed: false,
+            details: details::Details::default(),
         };
         let time = self.now.max(logged_time);
         let mut write_batch = WriteBatch {
@@ -353,7 +364,8 @@ impl<'a> WriteBatch<'a> {
         /// removes some expired keys.
         const ENTRIES_PER_TIME: u64 = 64;
         assert!(index > self.revision, "entry {index} begins on revision {}", self.revision);
-        let has_time = self.time > self.logged_time || index.is_multiple_of(ENTRIES_PER_TIME);
+        let has_time =
+            self.time > self.logged_time || index.is_multiple_of(ENTRIES_PER_TIME) || self.is_detailed;
         self.put_header(if has_time { self.time } else { 0 });
         self.index = index;
         self.pending_mut().begin(index);
@@ -368,7 +380,11 @@ impl<'a> WriteBatch<'a> {
     fn put_header(&mut self, time: u64) {
         let writer = self.role.writer_mut().expect("only the executor makes entries");
         writer.entry.clear();
-        effect::put_header(writer.entry, Some(time));
+        match self.is_detailed {
+            true => effect::put_detailed_header(writer.entry, time),
+            false => effect::put_header(writer.entry, Some(time)),
+        }
+        writer.details.begin_entry();
         writer.start = writer.entry.len();
         self.entry_time = time;
     }
@@ -391,6 +407,7 @@ impl<'a> WriteBatch<'a> {
             writer.growth.clear();
             writer.adds_data = false;
             writer.is_claimed = false;
+            writer.details.begin_entry();
         }
         if self.has_changed_records {
             self.load_ownership();
@@ -402,7 +419,7 @@ impl<'a> WriteBatch<'a> {
     #[inline(always)]
     pub fn entry(&self) -> Option<&[u8]> {
         let writer = self.role.writer()?;
-        (self.effect_bytes() > 0 || writer.is_claimed || self.needs_time()).then_some(writer.entry)
+        (writer.entry.len() > writer.start || writer.is_claimed || self.needs_time()).then_some(writer.entry)
     }
 
     /// Ends the entry, so that later entries see its changes. Returns about how many bytes it has
@@ -415,7 +432,12 @@ impl<'a> WriteBatch<'a> {
             Some(writer) => (writer.entry.len(), &writer.growth[..]),
             None => (0, &[][..]),
         };
-        self.pending.as_mut().expect("a read makes no entry").seal(self.entry_time, bytes, growth)
+        self.pending.as_mut().expect("a read makes no entry").seal(
+            self.entry_time,
+            self.is_detailed,
+            bytes,
+            growth,
+        )
     }
 
     /// Returns the changes of the entries that were sealed since the last call. Drops all others.
@@ -452,10 +474,14 @@ impl<'a> WriteBatch<'a> {
         self.role.writer().is_some_and(|writer| writer.adds_data)
     }
 
-    /// Bytes of the effects so far.
+    /// Bytes of the effects so far, without the details.
     #[inline]
     pub fn effect_bytes(&self) -> usize {
-        if let Role::Executor(writer) = &self.role { writer.entry.len() - writer.start } else { 0 }
+        if let Role::Executor(writer) = &self.role {
+            writer.entry.len() - writer.start - writer.details.bytes
+        } else {
+            0
+        }
     }
 
     /// Whether the write batch belongs to an entry of an older release, whose commands every node

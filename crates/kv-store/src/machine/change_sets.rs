@@ -7,7 +7,6 @@ use smallvec::SmallVec;
 
 use super::KvMachine;
 use super::garbage::Version;
-use crate::keyspace::Happening;
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::change_set::{Changed, EntryChanges, Note};
 use crate::keyspace::database::MAX_PREFETCHED_KEYS;
@@ -49,6 +48,7 @@ impl KvMachine {
         let Some(last) = entries.last() else { return };
         let mut storing = Storing::new(set, last.index, true);
         self.has_effects = true;
+        self.has_readers = last.is_detailed;
         let changes = last.changes.end() - entries[0].changes.start();
         self.fresh.reserve(changes, set.bytes_of(changes));
         for some in entries.chunks(PREFETCHED_ENTRIES) {
@@ -67,7 +67,7 @@ impl KvMachine {
                 self.advance(
                     entry.index,
                     (entry.time > 0).then_some(entry.time),
-                    false,
+                    (false, !entry.is_detailed),
                     #[inline(always)]
                     |machine| {
                         machine.store_changes(&mut storing, entry);
@@ -93,14 +93,14 @@ impl KvMachine {
         }
     }
 
-    /// Goes on to entry `index` and its time, runs `body`, and removes some expired keys. `None` if
-    /// a test has the entry skipped.
+    /// Goes on to entry `index` and its time, runs `body`, and with `removes` removes some expired
+    /// keys. `None` if a test has the entry skipped.
     #[inline(always)]
     pub(super) fn advance<T>(
         &mut self,
         index: u64,
         time: Option<u64>,
-        may_set_back: bool,
+        (may_set_back, removes): (bool, bool),
         body: impl FnOnce(&mut KvMachine) -> T,
     ) -> Option<T> {
         assert!(index > self.index, "entry {index} comes after entry {} was applied", self.index);
@@ -120,7 +120,7 @@ impl KvMachine {
             }
         }
         let result = body(self);
-        if time.is_some() {
+        if time.is_some() && removes {
             self.remove_expired(index);
         }
         Some(result)
@@ -132,7 +132,9 @@ impl KvMachine {
         let notes = if entry.notes.is_empty() { &[] } else { &set.notes[entry.notes.range()] };
         match notes.last() {
             Some(Note::Author(author)) => self.author = self.store.receipts.connection(*author),
-            Some(Note::Evictions) => self.removal = Happening::Evicted,
+            Some(Note::Expiries) => {
+                return self.remove_named(entry.index, set.changes(entry.changes.range()));
+            }
             _ => {}
         }
         for database in entry.emptied() {
@@ -238,8 +240,7 @@ impl KvMachine {
             Note::Receipt { request_id, answers } => {
                 self.store.receipts.note(index, *request_id, set.answers(answers))
             }
-            Note::Author(_) => {}
-            Note::Evictions => self.removal = Happening::Deleted,
+            Note::Author(_) | Note::Expiries => {}
         }
     }
 

@@ -124,7 +124,7 @@ impl KvMachine {
                 self.publish(self.index);
                 // The owner of the log may run on this worker, and has to send heartbeats.
                 fiber_runtime::yield_now();
-            } else if self.fresh.len() >= PUBLISHED_CHANGES.get() && self.unstored.is_empty() {
+            } else if self.changed_keys >= PUBLISHED_CHANGES.get() && self.unstored.is_empty() {
                 self.publish(self.index);
             } else if self.unstored.adopted.as_ref().is_some_and(Adopted::has_full_part) {
                 tracing::debug!(target: "kvserver::machine::entries", "a change set is published in parts");
@@ -175,7 +175,9 @@ impl KvMachine {
         if let Some(captured) = &mut self.captured
             && let Some((_, effects)) = effect::read_entry(command)?
         {
-            captured.note(&effects.into_owned()?);
+            // An expiry is noted when it is stored.
+            let effects = effects.into_owned()?;
+            captured.note(if effects.last() == Some(&Effect::Expiries) { &[] } else { &effects });
         }
         Ok(())
     }
@@ -274,11 +276,13 @@ impl KvMachine {
         let Entry { time, body } = Entry::decode(command.clone())?;
         self.store_entries();
         self.note_hash(index);
-        let outcome = self.advance(index, time, body == Body::SetBack, |machine| match body {
+        let may_set_back = matches!(body, Body::SetBack { .. });
+        let removes = body != Body::SetBack { removes: false };
+        let outcome = self.advance(index, time, (may_set_back, removes), |machine| match body {
             Body::Command(command) => machine.write(index, command, MAX_VALUE_BYTES),
             Body::Bounded { value_bytes, command } => machine.write(index, command, value_bytes),
             Body::Programs(batch) => machine.run(index, &batch),
-            Body::SetBack => Outcome::Done { revision: index },
+            Body::SetBack { .. } => Outcome::Done { revision: index },
             Body::Effects(_) => unreachable!("entry {index} was read as one without effects"),
         });
         Ok(outcome.unwrap_or(Outcome::Done { revision: index }))
@@ -337,7 +341,7 @@ fn add_entry(
     is_alone: bool,
 ) -> Result<Added, DecodeError> {
     let Some((time, mut effects)) = entry? else { return Ok(Added::Nothing) };
-    write_batch.begin_committed(index, time.unwrap_or(0));
+    write_batch.begin_committed(index, time.unwrap_or(0), effects.is_detailed);
     let mut added = Added::Effects;
     while !effects.is_empty() {
         let is_applied = effects.take_with(

@@ -2,7 +2,8 @@
 //!
 //! Keys expire by the clock of the log: an entry may carry the leader's time, and from then on the
 //! keys whose deadline it has reached do not exist. They are removed later, some with each such
-//! entry. Only an entry of its own kind sets that clock back, and only when all of them are gone.
+//! entry, or by name while the cluster has readers of changes.
+//! Only an entry of its own kind sets that clock back, and only when all of them are gone.
 //!
 //! The expired fields of a hash are one step, however many they are. A large hash only masks them.
 //! Each publication frees some masked fields, which is no part of the state.
@@ -13,10 +14,11 @@ use kv_values::value::Value;
 use super::KvMachine;
 use super::garbage::Version;
 use super::share::share;
+use crate::keyspace::change_set::Changed;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::table::PREFETCH_KEYS;
-use crate::keyspace::{Happening, Item, due, is_hidden};
+use crate::keyspace::{Item, due, is_hidden};
 
 /// Keys that one entry removes because they have expired. Part of the state machine: equal on every
 /// node.
@@ -66,16 +68,29 @@ impl KvMachine {
         let keys = Vec::from_iter(entries.iter().map(|entry| HashedKey::from(due::parts(entry).1)));
         keys.iter().for_each(|key| self.contents.departed.prefetch(database, key.bytes));
         self.contents.database(database).prefetch_hashes(keys.iter().map(|key| key.hash));
-        self.removal = Happening::Expired;
         keys.iter().for_each(|key| self.expire(index, database, *key));
-        self.removal = Happening::Deleted;
         keys.len()
+    }
+
+    /// Removes what has expired of the keys that a detailed entry names.
+    #[inline(never)]
+    pub(super) fn remove_named<'a>(&mut self, index: u64, changes: impl Iterator<Item = Changed<'a>>) {
+        for (count, change) in (1_usize..).zip(changes) {
+            self.expire(index, change.database(), change.hashed_key());
+            if count.is_multiple_of(EXPIRY_STEP) {
+                fiber_runtime::yield_now();
+            }
+        }
     }
 
     /// Removes a key that has expired, or its expired fields.
     fn expire(&mut self, index: u64, database: u8, key: HashedKey<'_>) {
-        let found = self.contents.database(database).read(key, u64::MAX, |at, old| (at, old.deadline));
-        let (written, deadline) = found.expect("a deadline has its key");
+        let found =
+            self.contents.database(database).read(key, u64::MAX, |at, old| (at, old.deadline, old.due()));
+        // The state of a node that has drifted may lack what its leader names.
+        let Some((written, deadline, _)) = found.filter(|(.., due)| (1..=self.time).contains(due)) else {
+            return;
+        };
         let has_expired = (1..=self.time).contains(&deadline);
         self.ended_keys += u64::from(has_expired);
         // Most keys go without a copy of their value.

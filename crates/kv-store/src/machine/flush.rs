@@ -26,15 +26,14 @@ impl KvMachine {
         }
         let Totals { counts, deadlines, .. } =
             std::mem::replace(totals, Totals::new(self.contents.database(database)));
-        let has_visible_keys = database != RESERVED_DATABASE || counts.keys > self.hidden.keys;
         if database == RESERVED_DATABASE {
             // The entry sets the reserved keys again.
             self.hidden = Hidden::default();
             self.shared.note_all();
         }
-        if has_visible_keys {
+        if database == 0 {
             // Naming each key would take longer the more of them are still in memory.
-            self.fresh.note_all_removed(index, database);
+            self.fresh.note_all_removed(index);
         }
         if self.time > 0 {
             self.note_flush(index, database);

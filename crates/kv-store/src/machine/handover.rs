@@ -14,8 +14,8 @@ use kv_protocol::turn;
 
 use super::KvMachine;
 use crate::keyspace::apply_events::ApplyEvent;
+use crate::keyspace::due;
 use crate::keyspace::item::Item;
-use crate::keyspace::{Happening, due, is_hidden};
 
 #[derive(Debug, Default)]
 pub(super) struct Handover {
@@ -71,12 +71,10 @@ impl KvMachine {
         }
         for (_, event) in self.shard.handover.held.iter().filter(|(due, _)| *due <= time) {
             match event {
-                ApplyEvent::Expired { database, key, is_gone: true, .. } => {
-                    self.fresh.note_removed(self.index, *database, key, Happening::Expired);
+                ApplyEvent::Expired { database: 0, key, is_gone: true, .. } => {
+                    self.fresh.note_removed(self.index, key)
                 }
-                ApplyEvent::Expired { database, key, .. } => {
-                    self.fresh.note_changed(self.index, *database, key)
-                }
+                ApplyEvent::Expired { database: 0, key, .. } => self.fresh.note_changed(self.index, key),
                 _ => {}
             }
         }
@@ -95,22 +93,20 @@ impl KvMachine {
     /// Notes in the history the keys of `slots` that are due until `time`, and not removed yet.
     /// The target has dropped them silently, and the history of this shard ends with its slots.
     fn note_due_in_history(&mut self, slots: &Slots, time: u64) {
-        for database in self.used.into_iter().filter(|_| self.store.changes().keeps_all()) {
-            let deadlines = &self.databases[usize::from(database)].deadlines;
-            let mut sizes = (0..).map(|doublings| 1024 << doublings);
-            let all =
-                sizes.find_map(|most| Some(deadlines.entries_until(time, most)).filter(|it| it.len() < most));
-            for key in turn::paced(all.iter().flatten().map(|entry| due::parts(entry).1)) {
-                let found =
-                    self.contents.database(database).read(key.into(), u64::MAX, |_, held| held.deadline);
-                match found.filter(|_| slots.contains(slot(key)) && !is_hidden(database, key)) {
-                    Some(deadline) if (1..=time).contains(&deadline) => {
-                        self.fresh.note_removed(self.index, database, key, Happening::Expired);
-                    }
-                    // Fields of a hash are due.
-                    Some(_) => self.fresh.note_changed(self.index, database, key),
-                    None => {}
-                }
+        if !self.store.changes().keeps_all() {
+            return;
+        }
+        let deadlines = &self.databases[0].deadlines;
+        let mut sizes = (0..).map(|doublings| 1024 << doublings);
+        let all =
+            sizes.find_map(|most| Some(deadlines.entries_until(time, most)).filter(|it| it.len() < most));
+        for key in turn::paced(all.iter().flatten().map(|entry| due::parts(entry).1)) {
+            let found = self.contents.database(0).read(key.into(), u64::MAX, |_, held| held.deadline);
+            match found.filter(|_| slots.contains(slot(key))) {
+                Some(deadline) if (1..=time).contains(&deadline) => self.fresh.note_removed(self.index, key),
+                // Fields of a hash are due.
+                Some(_) => self.fresh.note_changed(self.index, key),
+                None => {}
             }
         }
     }

@@ -55,11 +55,12 @@ use smallvec::SmallVec;
 
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::capture::Captured;
-use crate::keyspace::changes::{Fresh, Happening};
+use crate::keyspace::changes::Fresh;
 use crate::keyspace::contents::Contents;
 use crate::keyspace::database::Database;
 use crate::keyspace::database_set::DatabaseSet;
 use crate::keyspace::deadlines::Deadlines;
+use crate::keyspace::reserved::READERS_SETTING;
 use crate::keyspace::sessions::SessionTable;
 use crate::keyspace::shared_changes::SharedDigests;
 use crate::keyspace::{Hidden, Pin, Store};
@@ -108,8 +109,10 @@ pub struct KvMachine {
     sweeps: Sweeps,
     /// What watches will get.
     fresh: Fresh,
-    /// Why keys are being removed, for the history.
-    removal: Happening,
+    /// The keys that were changed since the last publication.
+    changed_keys: usize,
+    /// Whether the cluster has readers of changes, as far as the last entry shows.
+    has_readers: bool,
     /// What the clients of this node will get, each with its entry.
     apply_events: Vec<(u64, ApplyEvent)>,
     /// The connection of this node that has made the present entry, see `Effect::Author`.
@@ -188,7 +191,8 @@ impl KvMachine {
             ended_keys: 0,
             sweeps: Sweeps::default(),
             fresh: Fresh::default(),
-            removal: Happening::Deleted,
+            changed_keys: 0,
+            has_readers: false,
             apply_events: Vec::new(),
             author: 0,
             has_changed_users: false,
@@ -234,6 +238,8 @@ impl KvMachine {
         store.apply_events.relay.restart(self.index);
         store.apply_events.user_changes.fetch_add(1, Ordering::SeqCst);
         store.apply_events.publish(self.index, &mut vec![(self.index, ApplyEvent::Gap)]);
+        self.has_readers =
+            store.view().setting(READERS_SETTING).is_some_and(|until| until as u64 > self.time);
     }
 
     /// In a node, frees a large state before a snapshot replaces it, so that the two are never in
@@ -298,6 +304,10 @@ impl StateMachine for KvMachine {
 
     fn applied(&mut self, index: Index) {
         self.publish(index);
+    }
+
+    fn wants_history(&self) -> bool {
+        self.has_readers
     }
 
     fn upkeep(&mut self) -> Option<Duration> {

@@ -57,7 +57,7 @@ impl KvMachine {
         let mut write_batch = WriteBatch::for_entry(&contents, &counts, index, self.time)
             .with_old_rules(batch.rules, batch.value_bytes);
         write_batch.set_pending(&mut pending);
-        write_batch.begin_committed(index, 0);
+        write_batch.begin_committed(index, 0, false);
         let replies = crate::legacy::execute(&mut write_batch, batch);
         self.allocated += write_batch.seal();
         let set = write_batch.close().expect("an entry was sealed");

@@ -14,7 +14,7 @@ use super::garbage::Version;
 use super::{KvMachine, Totals};
 use crate::keyspace::Summary;
 use crate::keyspace::horizon::Horizon;
-use crate::keyspace::reserved::{self, READERS_SETTING, RESERVED_DATABASE, SETTING, SOURCE};
+use crate::keyspace::reserved::{self, RESERVED_DATABASE, SETTING, SOURCE};
 use crate::keyspace::usage::USAGE_BYTES;
 
 /// Replaced values and marks of removed keys with less memory wait for the next entries.
@@ -36,6 +36,7 @@ impl KvMachine {
         self.store_entries();
         self.index = self.index.max(index);
         let allocated = std::mem::take(&mut self.allocated);
+        self.changed_keys = 0;
         self.contents.effort.note_memory(allocated, self.tombstones.len());
 
         for database in self.used {
@@ -62,7 +63,7 @@ impl KvMachine {
         }
         self.store.capture.publish(&mut self.captured, || self.store.view().pin_long());
         self.publish_shard();
-        self.store.changes().publish(self.index, &mut self.fresh, summary.live_bytes, self.time);
+        self.store.changes().publish(self.index, &mut self.fresh, summary.live_bytes);
         self.store.apply_events.publish(self.index, &mut self.apply_events);
         let horizon = self.contents.advance_horizon();
         self.used.into_iter().for_each(|database| self.settle(database, &horizon));
@@ -107,13 +108,8 @@ impl KvMachine {
         self.contents.may_have_source.store(exists, Ordering::Relaxed);
     }
 
-    /// Shows readers whether they must look for stored settings, and the history whether it has
-    /// readers.
+    /// Shows readers whether they must look for stored settings.
     pub(super) fn note_settings(&self) {
-        let readers = reserved::key(SETTING, READERS_SETTING.as_bytes());
-        if self.contents.database(RESERVED_DATABASE).get(&readers, u64::MAX).is_some() {
-            self.store.changes().keep_all();
-        }
         let prefix = reserved::key(SETTING, b"");
         self.contents.database(RESERVED_DATABASE).visit(Bound::Included(&prefix), u64::MAX, |key, _, _| {
             self.contents.may_have_settings.fetch_or(key.starts_with(&prefix), Ordering::Relaxed);

@@ -15,7 +15,7 @@ use crate::keyspace::WriteBatch;
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::capture::Captured;
 use crate::keyspace::reserved::{
-    self, MAP, OWNERSHIP, READERS_SETTING, RESERVED, RESERVED_DATABASE, SETTING, SOURCE, is_shared,
+    self, MAP, OWNERSHIP, RESERVED, RESERVED_DATABASE, SETTING, SOURCE, is_shared,
 };
 
 #[derive(Debug, Default)]
@@ -92,9 +92,6 @@ impl KvMachine {
         }
         let setting = reserved::name(SETTING, key);
         self.contents.may_have_settings.fetch_or(setting.is_some(), Ordering::Relaxed);
-        if setting == Some(READERS_SETTING.as_bytes()) {
-            self.store.changes().keep_all();
-        }
         self.shard.has_changed |= key == OWNERSHIP || key == MAP;
         self.contents.may_have_source.fetch_or(key == SOURCE, Ordering::Relaxed);
         if is_shared(key) {

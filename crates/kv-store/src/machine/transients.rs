@@ -49,7 +49,7 @@ impl KvMachine {
         if change.is_removal() {
             self.note_removal(index, database, key, index - 1);
         } else if self.is_in_history(database, key) {
-            self.fresh.note_changed(index, database, key);
+            self.fresh.note_changed(index, key);
         }
         self.report_change(index, database, key);
         self.revision = index;

@@ -20,7 +20,7 @@ use crate::keyspace::item::Datum;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::{Held, HeldValue};
 use crate::keyspace::usage::Usage;
-use crate::keyspace::{Happening, Item, USERS, is_hidden};
+use crate::keyspace::{Item, USERS, is_hidden};
 
 impl KvMachine {
     /// Sets a key for an old entry or for expiry, which report nothing about its former value.
@@ -91,9 +91,9 @@ impl KvMachine {
                     old.has_expired(self.time) && self.has_history_of_expiry(database, key.bytes, &old)
                 })
             {
-                self.fresh.note_removed(index, database, key.bytes, Happening::Expired);
+                self.fresh.note_removed(index, key.bytes);
             }
-            self.fresh.note_set(index, database, key.bytes, &value);
+            self.fresh.note_set(index, key.bytes, &value);
         }
         if value.large().is_some_and(|large| large.masked_fields() > 0) {
             self.note_unpurged(database, key.bytes);
@@ -138,17 +138,17 @@ impl KvMachine {
         self.revision = index;
     }
 
-    /// Whether the readers of this shard's history learn of the changes of a key.
+    /// Whether the watches of this shard learn of the changes of a key.
     #[inline(always)]
     pub(super) fn is_in_history(&self, database: u8, key: &[u8]) -> bool {
-        !is_hidden(database, key) && !self.shard.is_foreign(key) && !self.shard.handover.is_silent
+        database == 0 && !self.shard.is_foreign(key) && !self.shard.handover.is_silent
     }
 
     /// Notes the removal of a key that entry `written` has set, for watches and for `WATCH`.
     #[inline(always)]
     pub(super) fn note_removal(&mut self, index: u64, database: u8, key: &[u8], written: u64) {
         if self.is_in_history(database, key) {
-            self.fresh.note_removed(index, database, key, self.removal);
+            self.fresh.note_removed(index, key);
         }
         // Nodes of the first release, whose logs have no time, do not have the table.
         if self.time > 0 {
@@ -203,6 +203,7 @@ impl KvMachine {
 
     #[inline(always)]
     pub(super) fn report_change(&mut self, index: u64, database: u8, key: &[u8]) {
+        self.changed_keys += 1;
         if is_hidden(database, key) {
             self.has_changed_users |= key == USERS;
             self.note_reserved(key);

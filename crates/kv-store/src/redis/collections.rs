@@ -374,13 +374,29 @@ pub(super) fn delete_fields(batch: &WriteBatch<'_>, editor: &mut Editor, fields:
     removed
 }
 
+/// The most members of a sorted set that the log names in place of their ranks, and their bytes.
+const NAMED_MEMBERS: usize = 1024;
+const NAMED_BYTES: usize = 64 << 10;
+
 /// Removes a range of ranks, unless the write batch is stopped.
 pub(super) fn remove_ranks(batch: &WriteBatch<'_>, editor: &mut Editor, ranks: Range<usize>) {
     if editor.kind() == Kind::SortedSet {
         batch.take_turn(ranks.len() * 4 * KEY_WORK);
     }
     batch.count_work(ranks.len() * CHANGE_WORK);
-    if batch.affords(0) {
+    if !batch.affords(0) {
+        return;
+    }
+    // Readers of changes get the names of a few members of a sorted set.
+    let is_short = |(member, _): (&[u8], &[u8])| member.len() <= NAMED_BYTES / ranks.len();
+    let names_members =
+        batch.adds_details() && editor.kind() == Kind::SortedSet && ranks.len() <= NAMED_MEMBERS;
+    if names_members && editor.range(ranks.clone()).all(is_short) {
+        let members = Vec::from_iter(editor.range(ranks).map(|(member, _)| member.to_vec()));
+        for member in &members {
+            editor.delete(member);
+        }
+    } else {
         editor.remove(ranks);
     }
 }

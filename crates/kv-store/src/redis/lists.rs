@@ -233,7 +233,10 @@ fn insert(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     };
     list.insert(pivot + usize::from(is_after), words.get(4));
     let length = list.len();
-    list.save(batch, &["linsert"]).map(|()| count(length))
+    list.save(batch, &["linsert"])?;
+    let side: &[u8] = if is_after { b"AFTER" } else { b"BEFORE" };
+    batch.report_edits_as(words.get(1), &[b"LINSERT", words.get(1), side, words.get(3), words.get(4)]);
+    Ok(count(length))
 }
 
 fn rem(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
@@ -249,7 +252,11 @@ fn rem(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         }
         found.len()
     });
-    list.save(batch, &["lrem"]).map(|()| count(removed))
+    list.save(batch, &["lrem"])?;
+    if removed > 0 {
+        batch.report_edits_as(words.get(1), &[b"LREM", words.get(1), words.get(2), words.get(3)]);
+    }
+    Ok(count(removed))
 }
 
 fn trim(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {

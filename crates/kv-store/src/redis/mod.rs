@@ -153,6 +153,9 @@ impl Spec {
     /// its first argument.
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn execute(&self, batch: &mut WriteBatch<'_>, words: &[&[u8]], key_hash: Option<u64>) -> Reply {
+        if batch.stopwatch.is_some() {
+            return self.execute_timed(batch, words, key_hash);
+        }
         if !batch.affords(0) || (batch.ownership().is_some() && !self.is_admitted(batch, words)) {
             return Reply::Null;
         }
@@ -189,6 +192,20 @@ impl Spec {
             batch.check_memory();
         }
         batch.take_turn(words.len() * crate::keyspace::write_batch::KEY_WORK);
+        reply
+    }
+
+    /// Executes a request, and reports its time. The calls of a script count as its own time.
+    #[cold]
+    #[inline(never)]
+    fn execute_timed(&self, batch: &mut WriteBatch<'_>, words: &[&[u8]], key_hash: Option<u64>) -> Reply {
+        let stopwatch = batch.stopwatch.take().expect("the batch is timed");
+        let waited = batch.waited();
+        let began = stopwatch.now();
+        let reply = self.execute(batch, words, key_hash);
+        let took = (stopwatch.now() - began).saturating_sub(batch.waited() - waited);
+        stopwatch.note(batch.database(), words, took);
+        batch.stopwatch = Some(stopwatch);
         reply
     }
 

@@ -161,6 +161,11 @@ fn step(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
                 return Err(failure(problem));
             }
         }
+        Step::Handover { time, .. } if next != own && batch.adds_details() => {
+            if let Some(frozen) = own.moving(Phase::Frozen) {
+                batch.report_due(&Vec::from_iter(0..DATABASES), &frozen.slots, time);
+            }
+        }
         Step::Clean { .. } => change_foreign(batch, &mut next, effects, |slot| !own.slots.contains(slot))?,
         _ => {}
     }

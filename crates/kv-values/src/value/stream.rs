@@ -74,6 +74,15 @@ pub struct Facts {
     pub added: u64,
 }
 
+impl Facts {
+    /// Reads the record of the facts; `None` for another record.
+    #[inline]
+    pub fn of((field, value): Record<'_>) -> Option<Facts> {
+        let ([a, b, c, d, added], _) = (field == b"f").then(|| numbers(value))?;
+        Some(Facts { last: Id::new(a, b), last_deleted: Id::new(c, d), added })
+    }
+}
+
 /// A consumer group.
 #[derive(Clone, Copy, Debug)]
 pub struct Group {
@@ -219,8 +228,7 @@ impl<'a> Stream<'a> {
 
     #[inline]
     pub fn facts(self) -> Facts {
-        let ([a, b, c, d, added], _) = numbers(self.0.get(b"f").unwrap_or_default());
-        Facts { last: Id::new(a, b), last_deleted: Id::new(c, d), added }
+        self.0.get(b"f").and_then(|value| Facts::of((b"f", value))).unwrap_or_default()
     }
 
     /// The ranks of the entries from `first` to `last`.

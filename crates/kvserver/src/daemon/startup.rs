@@ -32,6 +32,7 @@ use super::running::Running;
 use super::{Node, sockets};
 use crate::service::admission::PeerAdmission;
 use crate::service::archive::ArchiveService;
+use crate::service::changes::FeedService;
 use crate::service::clients::ClientsService;
 use crate::service::gate::Gate;
 use crate::service::login::LoginService;
@@ -175,6 +176,11 @@ fn open_rpc(
         .service(proto::KvHistoryServer::new(HistoryService(Arc::clone(&node.reports.dashboard))))
         .service(proto::KvStateServer::new(StateService(Arc::clone(&node.group))))
         .service(node.services.change_source.clone())
+        .service(FeedService {
+            feed: Arc::clone(&node.services.feed),
+            auth: Arc::clone(&node.requests.auth),
+            renames: settings.rename_commands.clone(),
+        })
         .service(DriftService(Arc::clone(&node.reports.drift)))
         .service(ArchiveService {
             sharing: Arc::clone(&node.owners.sharing),

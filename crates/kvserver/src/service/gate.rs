@@ -18,6 +18,7 @@ use fiber_runtime::time;
 use kv_archive::calls;
 use kv_node::auth::rights::Rights;
 use kv_node::auth::users::Auth;
+use kv_node::changes::wire;
 use kv_process::metrics::{Counter, Registry};
 use kv_protocol::command::{Call, Error, Origin, Program};
 use kv_protocol::throttle::Throttle;
@@ -48,6 +49,7 @@ const FOR_USERS: &[(&str, &str, Needs)] = &[
     ("moon.kv.KvStream", "Execute", Needs::Arguments),
     ("moon.kv.KvProgram", "Run", Needs::Arguments),
     ("moon.kv.KvWatch", "Watch", Needs::Arguments),
+    (wire::FEED_SERVICE, wire::FOLLOW, Needs::Arguments),
     ("moon.kv.KvClients", "Ask", Needs::Arguments),
     ("moon.kv.Kv", "Status", Needs::Password),
     ("moon.kv.KvHealth", "Report", Needs::Password),

@@ -11,6 +11,7 @@ mod watch;
 
 pub(crate) mod admission;
 pub(crate) mod archive;
+pub(crate) mod changes;
 pub(crate) mod clients;
 pub(crate) mod gate;
 pub(crate) mod login;

@@ -339,6 +339,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         if self.last.index >= self.durable {
             machine.applied(self.last.index);
         }
+        self.shared.wants_history.store(machine.wants_history(), Ordering::Relaxed);
         self.shared.set_applied(self.last.index);
         self.waiting.answer();
     }

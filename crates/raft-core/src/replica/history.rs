@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use crate::core::{Entry, EntryId, Index};
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore};
-use crate::wal::{Disk, LogReader, WalError};
+use crate::wal::{Disk, History, LogReader, WalError};
 
 use super::handle::Replica;
 use super::state_machine::StateMachine;
@@ -42,17 +42,38 @@ impl<S: StateMachine> Replica<S> {
     /// # Errors
     /// The log is damaged, or cannot be read.
     pub fn applied_after(&self, index: Index) -> Result<Option<Vec<Entry>>, WalError> {
+        let is_replaced = index < self.shared.restored.load(Ordering::SeqCst).min(self.shared.applied());
+        if is_replaced { Ok(None) } else { self.history_after(index) }
+    }
+
+    /// As [`Replica::applied_after`], but also returns entries from before the snapshot that this
+    /// node has loaded, as far as its disk has them. See [`StateMachine::wants_history`].
+    ///
+    /// # Errors
+    /// A file is damaged, or cannot be read.
+    pub fn history_after(&self, index: Index) -> Result<Option<Vec<Entry>>, WalError> {
         let applied = self.shared.applied();
         if index >= applied {
             return Ok(Some(Vec::new()));
         }
-        if index < self.shared.restored.load(Ordering::SeqCst) {
-            return Ok(None);
-        }
-        let Some(opened) = self.opened.get() else { return Ok(None) };
+        // Until the log names an installed snapshot, it may have uncommitted entries before it.
+        let restored = self.shared.restored.load(Ordering::SeqCst);
+        let is_known = index >= restored || self.shared.disk.named().index >= restored;
+        let Some(opened) = self.opened.get().filter(|_| is_known) else { return Ok(None) };
         let Some(mut entries) = opened.files.entries(index + 1)? else { return Ok(None) };
         entries.truncate((applied - index) as usize);
         Ok(Some(entries))
+    }
+
+    /// Returns how far [`Replica::history_after`] reaches back, and what that takes of the disk.
+    pub fn history(&self) -> History {
+        self.opened.get().map(|opened| opened.files.history()).unwrap_or_default()
+    }
+
+    /// Removes the files of the history whose entries are all before `first`, and the oldest ones
+    /// beyond `max_bytes`. Blocks the thread.
+    pub fn trim_history(&self, first: Index, max_bytes: u64) {
+        self.opened.get().inspect(|opened| opened.files.trim_history(first, max_bytes));
     }
 
     /// Keeps the entries after `index` for [`Replica::applied_after`], although snapshots cover
@@ -81,6 +102,8 @@ impl<S: StateMachine> Replica<S> {
 /// The files of a replica; hides the type of the disk.
 pub(super) trait Files: Send + Sync {
     fn entries(&self, first: Index) -> Result<Option<Vec<Entry>>, WalError>;
+    fn history(&self) -> History;
+    fn trim_history(&self, first: Index, max_bytes: u64);
     fn hold_after(&self, index: Index, max_bytes: u64);
     fn obsolete_log_bytes(&self) -> u64;
     fn snapshot(&self, last: EntryId) -> Result<SnapshotCopy, SnapshotError>;
@@ -93,7 +116,15 @@ pub(super) struct OnDisk<D: Disk> {
 
 impl<D: Disk> Files for OnDisk<D> {
     fn entries(&self, first: Index) -> Result<Option<Vec<Entry>>, WalError> {
-        self.log.read(first)
+        self.log.read_history(first)
+    }
+
+    fn history(&self) -> History {
+        self.log.history()
+    }
+
+    fn trim_history(&self, first: Index, max_bytes: u64) {
+        self.log.trim_history(first, max_bytes);
     }
 
     fn hold_after(&self, index: Index, max_bytes: u64) {

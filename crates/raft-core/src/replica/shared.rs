@@ -101,6 +101,8 @@ pub(super) struct Shared {
     /// The last snapshot that the state machine has restored. The files of the log may have
     /// uncommitted entries up to here. Written by the apply fiber, before `applied`.
     pub(super) restored: AtomicU64,
+    /// See `StateMachine::wants_history`. Relaxed: the event of a snapshot orders it.
+    pub(super) wants_history: AtomicBool,
     pub(super) gauge: Arc<Gauge>,
     pub(super) runtime: Handle,
     /// The parts that still run.
@@ -197,6 +199,7 @@ impl Shared {
             apply_position: AtomicU64::new(0),
             newest_snapshot: Spin::default(),
             restored: AtomicU64::new(0),
+            wants_history: AtomicBool::new(false),
             gauge: Arc::new(gauge),
             runtime: Handle::current(),
             running: WaitGroup::new(),

@@ -148,6 +148,14 @@ pub trait StateMachine: Send + 'static {
         0
     }
 
+    /// Whether the log's files stay on disk after a snapshot has covered them, also through
+    /// restarts. [`Replica::history_after`](super::Replica::history_after) reads them. They stay
+    /// until [`Replica::trim_history`](super::Replica::trim_history) removes them, or the log finds
+    /// the disk full. Called after each batch.
+    fn wants_history(&self) -> bool {
+        false
+    }
+
     /// Takes a short step of work that does not change the state, such as freeing memory. Returns
     /// the time until the next call. With `None`, the next call follows the next batch.
     fn upkeep(&mut self) -> Option<Duration> {

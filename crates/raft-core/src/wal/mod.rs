@@ -13,6 +13,7 @@
 //! DIR/wal/0000000000000001.wal   segments, by sequence number, 64 MiB each by default
 //! DIR/wal/0000000000000002.wal
 //! DIR/wal/0000000000000003.tmp   a segment in the making, or a spare file; removed at start
+//! DIR/wal/STORE-FIRST-LAST.kept   a segment that has left the log (`history.rs`)
 //! DIR/wal/after-0000000000000002.tmp   a spare file of zeros (`filler.rs`); likewise
 //! ```
 //!
@@ -122,6 +123,7 @@ mod disk;
 mod end;
 mod error;
 mod filler;
+mod history;
 mod identity;
 mod log;
 mod numbers;
@@ -147,6 +149,7 @@ pub use config::{Beginning, WalConfig};
 pub use disk::{Disk, DiskFile, RealDisk};
 pub(crate) use error::twice;
 pub use error::{WalError, is_damage, is_full};
+pub use history::History;
 pub use identity::Identity;
 pub(crate) use log::PackedWrite;
 pub use log::{Wal, Write};

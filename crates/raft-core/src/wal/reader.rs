@@ -6,26 +6,30 @@
 
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use fiber_runtime::sync::Spin;
+use fiber_runtime::sync::{Mutex, Spin};
 
 use crate::core::{Entry, EntryId, Index};
 
 use super::disk::{Disk, DiskFile};
 use super::error::{WalError, twice};
+use super::history::KeptFiles;
 use super::record::{self, Record};
 use super::segment::{self, Framed, SegmentHeader};
 
 /// The most bytes of a span, unless it is a single batch. They are read at once.
 const SPAN_BYTES: u64 = 1 << 20;
 
+/// The newest batches, at which a read can begin within their span.
+const RECENT_BATCHES: usize = 256;
+
 /// Consecutive batches of one segment, and the entries of the log that they hold.
 #[derive(Clone, Debug)]
-struct Span {
+pub(super) struct Span {
     header: SegmentHeader,
     bytes: Range<u64>,
     first: Index,
@@ -34,15 +38,22 @@ struct Span {
 
 /// The spans of a log. Their indices ascend without overlap.
 #[derive(Debug, Default)]
-pub(super) struct Spans(VecDeque<Span>);
+pub(super) struct Spans {
+    all: VecDeque<Span>,
+    /// The first entry of each recent batch, with its segment and its offset.
+    recent: VecDeque<(Index, u64, u64)>,
+}
 
 impl Spans {
     /// Notes that the batch at `bytes` of a segment holds `entries`, which replace later ones.
     pub(super) fn note(&mut self, header: &SegmentHeader, bytes: Range<u64>, entries: RangeInclusive<Index>) {
         let (first, last) = entries.into_inner();
-        while self.0.pop_back_if(|span| span.first >= first).is_some() {}
-        if let Some(span) = self.0.back_mut() {
-            span.last = span.last.min(first - 1);
+        self.cut_after(first - 1);
+        if self.recent.back().is_none_or(|&(_, segment, at)| (segment, at) != (header.segment, bytes.start)) {
+            self.recent.drain(..self.recent.len().saturating_sub(RECENT_BATCHES - 1));
+            self.recent.push_back((first, header.segment, bytes.start));
+        }
+        if let Some(span) = self.all.back_mut() {
             let has_room =
                 span.bytes.end == bytes.end || bytes.end.saturating_sub(span.bytes.start) <= SPAN_BYTES;
             if span.header.segment == header.segment && span.last + 1 == first && has_room {
@@ -50,19 +61,40 @@ impl Spans {
                 return;
             }
         }
-        self.0.push_back(Span { header: *header, bytes, first, last });
+        self.all.push_back(Span { header: *header, bytes, first, last });
     }
 
-    /// Forgets the segments before this one.
-    pub(super) fn begin_at(&mut self, segment: u64) {
-        while self.0.pop_front_if(|span| span.header.segment < segment).is_some() {}
+    /// Forgets the entries after `index`.
+    pub(super) fn cut_after(&mut self, index: Index) {
+        while self.recent.pop_back_if(|(first, ..)| *first > index).is_some() {}
+        while self.all.pop_back_if(|span| span.first > index).is_some() {}
+        self.all.back_mut().into_iter().for_each(|span| span.last = span.last.min(index));
     }
 
-    fn find(&self, index: Index) -> Option<Span> {
-        self.0
-            .get(self.0.partition_point(|span| span.last < index))
-            .filter(|span| span.first <= index)
-            .cloned()
+    /// Takes out the spans of the segments before this one.
+    pub(super) fn take_before(&mut self, segment: u64) -> Spans {
+        let count = self.all.partition_point(|span| span.header.segment < segment);
+        Spans { all: self.all.drain(..count).collect(), recent: VecDeque::new() }
+    }
+
+    /// The ID of the log, and the entries from the first span to the last one.
+    pub(super) fn extent(&self) -> Option<(u64, RangeInclusive<Index>)> {
+        let (first, last) = self.all.front().zip(self.all.back())?;
+        Some((first.header.store, first.first..=last.last))
+    }
+
+    /// Returns the span with an entry, or the part of it from a recent batch on.
+    pub(super) fn find(&self, index: Index) -> Option<Span> {
+        let place = self.all.partition_point(|span| span.last < index);
+        let mut span = self.all.get(place).filter(|span| span.first <= index)?.clone();
+        let recent = self.recent.partition_point(|(first, ..)| *first <= index).checked_sub(1);
+        if let Some(&(_, segment, at)) = recent.map(|place| &self.recent[place])
+            && segment == span.header.segment
+            && span.bytes.contains(&at)
+        {
+            span.bytes.start = at;
+        }
+        Some(span)
     }
 }
 
@@ -75,16 +107,22 @@ pub(super) struct Catalog {
     pub(super) hold: Spin<(Index, u64)>,
     /// See [`LogReader::obsolete_bytes`]. Relaxed: it publishes nothing.
     pub(super) obsolete_bytes: AtomicU64,
+    /// The writer holds the lock while a segment moves from `spans` to here.
+    pub(super) kept: Mutex<KeptFiles>,
+    /// See [`LogReader::keep_history`]. Relaxed, as `kept_after`.
+    pub(super) keeps_history: AtomicBool,
 }
 
 impl Catalog {
-    pub(super) fn new(spans: Spans) -> Arc<Catalog> {
+    pub(super) fn new(spans: Spans, kept: KeptFiles) -> Arc<Catalog> {
         let kept_after = AtomicU64::new(Index::MAX);
         Arc::new(Catalog {
             spans: Spin::new(spans),
             kept_after,
             hold: Spin::new((Index::MAX, 0)),
             obsolete_bytes: AtomicU64::new(0),
+            kept: Mutex::new(kept),
+            keeps_history: AtomicBool::new(false),
         })
     }
 
@@ -113,6 +151,11 @@ impl<D: Disk> LogReader<D> {
         self.catalog.hold.lock(|hold| *hold = (index, bytes));
     }
 
+    /// Sets whether later compactions add their segments to the [history](super::history).
+    pub(crate) fn keep_history(&self, keeps: bool) {
+        self.catalog.keeps_history.store(keeps, Ordering::Relaxed);
+    }
+
     /// The index of [`LogReader::hold_after`], or the highest one without a second reader.
     pub(crate) fn held_after(&self) -> Index {
         self.catalog.hold.lock(|(index, _)| *index)
@@ -131,7 +174,7 @@ impl<D: Disk> LogReader<D> {
     pub(crate) fn read(&self, first: Index) -> Result<Option<Vec<Entry>>, WalError> {
         let find = || self.catalog.spans.lock(|spans| spans.find(first));
         let Some(span) = find() else { return Ok(None) };
-        match self.read_span(&span, first) {
+        match self.read_span(&segment::segment_path(&self.dir, span.header.segment), &span, first) {
             Ok(entries) => Ok(Some(entries)),
             // The writer forgets a segment before it removes the file.
             Err(_) if find().is_none() => Ok(None),
@@ -144,14 +187,13 @@ impl<D: Disk> LogReader<D> {
         WalError::corrupt(&self.dir, 0, "the entries that the log had when it was opened", format!("{id:?}"))
     }
 
-    fn read_span(&self, span: &Span, first: Index) -> Result<Vec<Entry>, WalError> {
-        let path = segment::segment_path(&self.dir, span.header.segment);
-        let file = twice(|| self.disk.open(&path)).map_err(WalError::read("open", &path))?;
+    pub(super) fn read_span(&self, path: &Path, span: &Span, first: Index) -> Result<Vec<Entry>, WalError> {
+        let file = twice(|| self.disk.open(path)).map_err(WalError::read("open", path))?;
         let length = (span.bytes.end - span.bytes.start) as usize;
         // A batch is valid only with free space after it.
         let mut content = vec![0; length + 1];
         twice(|| file.read_exact_at(&mut content[..length], span.bytes.start))
-            .map_err(WalError::read("read", &path))?;
+            .map_err(WalError::read("read", path))?;
         let (mut entries, mut offset) = (Vec::<Entry>::new(), span.bytes.start);
         while offset < span.bytes.end {
             let batch = match segment::read_batch(
@@ -161,17 +203,17 @@ impl<D: Disk> LogReader<D> {
             ) {
                 Framed::Batch(batch) => batch,
                 Framed::Damaged { at, expected, found } => {
-                    return Err(WalError::corrupt(&path, at, expected, found));
+                    return Err(WalError::corrupt(path, at, expected, found));
                 }
                 Framed::Empty | Framed::Torn { .. } => {
-                    return Err(WalError::corrupt(&path, offset, "a batch", "a sector of zeros"));
+                    return Err(WalError::corrupt(path, offset, "a batch", "a sector of zeros"));
                 }
             };
             let (end, bytes) = (batch.records_end(), Bytes::from(batch.bytes));
             let mut at = segment::BATCH_HEAD;
             while at < end {
                 let (record, next) = record::decode(&bytes, at, end)
-                    .map_err(|found| WalError::corrupt(&path, offset + at as u64, "a record", found))?;
+                    .map_err(|found| WalError::corrupt(path, offset + at as u64, "a record", found))?;
                 if let Record::Entry(entry) = record {
                     while entries.pop_if(|earlier| earlier.id.index >= entry.id.index).is_some() {}
                     entries.extend((first..=span.last).contains(&entry.id.index).then_some(entry));
@@ -183,7 +225,7 @@ impl<D: Disk> LogReader<D> {
         if entries.len() as u64 != span.last + 1 - first {
             let expected = format!("the entries {first} to {}", span.last);
             return Err(WalError::corrupt(
-                &path,
+                path,
                 span.bytes.start,
                 expected,
                 format!("{} of them", entries.len()),

@@ -168,6 +168,20 @@ pub(super) fn read<D: Disk>(
     unreachable!("the loop returns at the last segment {last}");
 }
 
+/// Returns where the entries of one full segment are.
+pub(super) fn spans_of(disk: &impl Disk, path: &Path) -> Result<Spans, WalError> {
+    let file = twice(|| disk.open(path)).map_err(WalError::read("open", path))?;
+    let mut content = Vec::new();
+    // An unreadable sector reads as zeros, which the scan refuses if a batch needs it.
+    read_whole(&file, path, &mut content)?;
+    let header = SegmentHeader::decode(path, &content)?;
+    let mut info = SegmentInfo { path: path.to_owned(), header, bytes: content.len() as u64, max_index: 0 };
+    let mut replay = Replay::new(Some(0));
+    replay.first = header.next_index;
+    scan_segment(&mut content, &mut info, &mut replay, false)?;
+    Ok(replay.spans)
+}
+
 /// Marks a segment as full: from now on the log counts as damaged if the next one is missing. False
 /// if there is no room for a seal.
 pub(super) fn seal<F: DiskFile>(file: &F, path: &Path, header: &SegmentHeader) -> Result<bool, WalError> {

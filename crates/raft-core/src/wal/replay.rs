@@ -78,6 +78,7 @@ impl Replay {
         let bytes = Bytes::from(batch.bytes);
         let place = offset..offset + (bytes.len() as u64).next_multiple_of(info.header.block_bytes.into());
         let mut at = segment::BATCH_HEAD;
+        let committed = self.hard_state.commit_index.max(self.snapshot_index());
         let corrupt = |at: usize, expected: String, found: String| {
             WalError::corrupt(&info.path, offset + at as u64, expected, found)
         };
@@ -85,6 +86,9 @@ impl Replay {
             let (record, next) = record::decode(&bytes, at, end)
                 .map_err(|found| corrupt(at, format!("record {number} of {records}"), found))?;
             let index = if let Record::Entry(entry) = &record { Some(entry.id.index) } else { None };
+            if matches!(record, Record::Snapshot { keeps_suffix: false, .. }) {
+                self.spans.cut_after(committed);
+            }
             self.record(record).map_err(|(expected, found)| corrupt(at, expected, found))?;
             if let Some(index) = index {
                 info.max_index = info.max_index.max(index);

@@ -7,7 +7,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fiber_runtime::time;
+use kv_node::changes::Reading;
 use kv_process::runtime::has_stack_for_helper;
+use kv_store::acl::Sight;
 use kv_store::redis::Spec;
 use kv_values::budget::Part;
 
@@ -15,11 +17,14 @@ use super::wait::Reader;
 use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
 use crate::resp::error_line::ErrorLine;
-use crate::resp::local::{self, changes::Reading};
+use crate::resp::local;
 use crate::resp::push::blocked::{Blocked, End, Mailbox};
 
 /// About the memory of a reader that waits: the used part of its second stack, and its cursor.
 const WAITING_BYTES: usize = 16 << 10;
+
+/// How long after its timeout a reader waits for the cursor that its wait has reached.
+const LAST_ANSWER_TIME: Duration = Duration::from_millis(300);
 
 /// Lists a reader among the blocked clients until it is dropped.
 struct Listed<'a>(&'a Blocked, u64);
@@ -36,8 +41,7 @@ impl ClientConnection<'_> {
         self.wait_for_turn()?;
         let start = time::now();
         let user = self.session.login.rights();
-        let mut result =
-            Reading::begin(self.server, words, &user).and_then(|mut it| it.read(&user, false).map(|()| it));
+        let mut result = local::changes::begin(self.server, words, &user);
         // As in Redis, the time that the client is blocked does not count.
         let took = time::now().saturating_duration_since(start);
         if let Ok(reading) = &mut result
@@ -48,13 +52,20 @@ impl ClientConnection<'_> {
         }
         self.server.statistics.note_call(self.connection, (spec, words), took, result.is_err());
         self.follow_users()?;
+        let newer = self.session.login.rights();
+        if let Ok(reading) = &mut result
+            && !Arc::ptr_eq(&user, &newer)
+            && let Err(error) = reading.restrict(&Sight::of(&newer, &self.server.renames))
+        {
+            result = Err(error.into());
+        }
         match result {
             Ok(reading) => {
                 let _changes = self.memory.account.charge(Part::Replies).of(reading.changes.as_bytes().len());
                 if self.memory.account.is_evicted() {
                     return Err(Disconnected);
                 }
-                reading.reply(&self.session.login.rights(), &mut self.output);
+                local::changes::reply(&reading, &mut self.output, self.session.version);
             }
             Err(line) => {
                 // The code of a refusal depends on the end of the pipeline, so the batch sends it.
@@ -96,21 +107,27 @@ impl ClientConnection<'_> {
         let _listed = Listed(blocked, blocked.register(&mailbox));
         let until = time::now().checked_add(timeout).filter(|_| !timeout.is_zero());
         let user = self.session.login.rights();
+        let sight = Sight::of(&user, &self.server.renames);
+        // The helper ends at `until` by itself, with a newer cursor.
+        let cancel_at = until.and_then(|until| until.checked_add(LAST_ANSWER_TIME));
         let outcome = RefCell::new(None);
         let mut reader = None;
         let end = fiber_runtime::scope(|scope| {
             let helper = scope.spawn_local(|| {
-                let result = reading.read(&user, true);
+                let result = reading.wait(&sight, until).map_err(ErrorLine::from);
                 outcome.replace(Some(result));
                 mailbox.news.notify_one();
             });
             let end = loop {
                 let is_stopping = self.server.listener.is_stopping();
                 let end = mailbox.mail.lock(|mail| mail.end).or(is_stopping.then_some(End::Stopping));
-                if end.is_some() || outcome.borrow().is_some() || until.is_some_and(|it| time::now() >= it) {
+                if end.is_some()
+                    || outcome.borrow().is_some()
+                    || cancel_at.is_some_and(|it| time::now() >= it)
+                {
                     break end;
                 }
-                Reader::sleep(&mut reader, &socket, (&mailbox, &mailbox.news), &account, until);
+                Reader::sleep(&mut reader, &socket, (&mailbox, &mailbox.news), &account, cancel_at);
             };
             helper.cancel();
             end

@@ -6,6 +6,7 @@
 //! ```
 //!
 //! A request counts at the node of its client, so reads at followers count, and none counts twice.
+//! Its CPU time counts at the node that executes it, where the tracker is the store's stopwatch.
 
 mod sketch;
 
@@ -23,6 +24,7 @@ use kv_protocol::command::{Program, Reply, random};
 use kv_protocol::slots::{Slots, slot};
 use kv_protocol::wire::hot_keys::{KeyTotals, heaviest};
 use kv_store::acl::Sight;
+use kv_store::keyspace::{Stopwatch, Store};
 use kv_store::redis::{self, AsWords};
 use rustc_hash::FxBuildHasher;
 use serde::{Deserialize, Serialize};
@@ -49,7 +51,7 @@ const MESSAGE_OVERHEAD: usize = 4;
 /// The arguments of `HOTKEYS START`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Plan {
-    /// Identifies the session on all nodes.
+    /// Identifies the session on all nodes. It is 0 for `kvctl top`, which counts requests.
     pub(super) start_ms: u64,
     pub(super) has_cpu: bool,
     pub(super) has_net: bool,
@@ -71,14 +73,19 @@ pub(super) struct Report {
     pub(super) user_us: u64,
     pub(super) system_us: u64,
     /// A command counts once for each of its keys.
-    pub(super) requests: Shares,
+    requests: Shares,
+    /// The time of commands, in nanoseconds. A node of 0.6.0 reports none.
+    #[serde(default)]
+    pub(super) nanos: Shares,
     pub(super) bytes: Shares,
     /// A name has one total for each database.
     by_requests: KeyTotals,
     by_bytes: KeyTotals,
+    #[serde(default)]
+    by_nanos: KeyTotals,
     /// For each [`Metric`], the databases of these keys. A node of 0.6.0 reports none.
     #[serde(default)]
-    databases: [Vec<u8>; 2],
+    databases: [Vec<u8>; 3],
 }
 
 /// What makes a key hot.
@@ -86,13 +93,14 @@ pub(super) struct Report {
 pub(super) enum Metric {
     Requests,
     Bytes,
+    Nanos,
 }
 
 impl Report {
     /// Adds the keys that `sight` shows to `totals`. A key of an unknown database must be visible
     /// in all of them.
     pub(super) fn add_visible(&self, metric: Metric, sight: &Sight<'_>, totals: &mut BTreeMap<Vec<u8>, u64>) {
-        let keys = [&self.by_requests, &self.by_bytes][metric as usize];
+        let keys = [&self.by_requests, &self.by_bytes, &self.by_nanos][metric as usize];
         for (index, (key, total)) in keys.iter().enumerate() {
             let known = self.databases[metric as usize].get(index);
             let mut databases = known.map_or(0..=DATABASES - 1, |database| *database..=*database);
@@ -103,12 +111,8 @@ impl Report {
     }
 }
 
-struct Counts {
-    requests: Shares,
-    bytes: Shares,
-    by_requests: Sketch,
-    by_bytes: Sketch,
-}
+/// For each [`Metric`], its sums and its keys.
+type Counts = [(Shares, Sketch); 3];
 
 /// A moment, with the user time and the system time of the process in microseconds.
 type Reading = (Instant, u64, u64);
@@ -131,14 +135,7 @@ impl Tracker {
     fn new(plan: Plan) -> Arc<Tracker> {
         let began = reading();
         let until = plan.seconds.map(|seconds| began.0 + Duration::from_secs(seconds));
-        let counts = |_| {
-            Spin::new(Counts {
-                requests: [0; 3],
-                bytes: [0; 3],
-                by_requests: Sketch::new(),
-                by_bytes: Sketch::new(),
-            })
-        };
+        let counts = |_| Spin::new(std::array::from_fn(|_| ([0; 3], Sketch::new())));
         Arc::new(Tracker { plan, began, end: Spin::new((until, None)), stripes: std::array::from_fn(counts) })
     }
 
@@ -153,33 +150,45 @@ impl Tracker {
         ended.is_none() && over_at.is_none()
     }
 
+    /// Counts a request that has got a reply.
     #[inline]
     fn count(&self, stripe: usize, database: u8, words: &impl AsWords, reply_bytes: usize) {
-        let Some(spec) = redis::find(words) else { return };
-        let Plan { has_cpu, has_net, sample, ref slots, .. } = self.plan;
         let lengths: usize = (0..words.count()).map(|index| words.word(index).len() + WORD_OVERHEAD).sum();
-        let bytes = (lengths + reply_bytes + MESSAGE_OVERHEAD) as u64;
+        match self.plan.start_ms {
+            0 => self.add(stripe, (Metric::Requests, true), database, words, 0),
+            _ => {
+                let bytes = (lengths + reply_bytes + MESSAGE_OVERHEAD) as u64;
+                self.add(stripe, (Metric::Bytes, self.plan.has_net), database, words, bytes);
+            }
+        }
+    }
+
+    /// Adds the `weight` of a command, which its keys share. Each of them gets at least 1.
+    #[inline]
+    fn add(
+        &self,
+        stripe: usize,
+        (metric, names_keys): (Metric, bool),
+        database: u8,
+        words: &impl AsWords,
+        weight: u64,
+    ) {
+        let Some(spec) = redis::find(words) else { return };
+        let Plan { sample, ref slots, .. } = self.plan;
         let keys = || spec.keys_of(words).take(MAX_COUNTED_KEYS).map(|(index, _)| words.word(index));
         let count = if spec.has_one_key() { 1 } else { keys().count().max(1) as u64 };
+        let weight = weight.max(count);
         let is_selected = slots.as_ref().is_none_or(|slots| keys().any(|key| slots.contains(slot(key))));
         let is_sampled = is_selected && (sample == 1 || random::below(sample) == 0);
         self.stripes[stripe].lock(|counts| {
-            for share in 0..=usize::from(is_selected) + usize::from(is_sampled) {
-                counts.requests[share] += count;
-                counts.bytes[share] += bytes;
-            }
-            if !is_sampled {
-                return;
-            }
-            keys().for_each(|key| {
+            let (sums, sketch) = &mut counts[metric as usize];
+            sums[..=usize::from(is_selected) + usize::from(is_sampled)]
+                .iter_mut()
+                .for_each(|sum| *sum += weight);
+            for key in keys().take_while(|_| is_sampled && names_keys) {
                 let hash = FxBuildHasher.hash_one((database, key)).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-                if has_cpu {
-                    counts.by_requests.add(hash, database, key, 1);
-                }
-                if has_net {
-                    counts.by_bytes.add(hash, database, key, bytes.div_ceil(count));
-                }
-            });
+                sketch.add(hash, database, key, weight.div_ceil(count));
+            }
         });
     }
 
@@ -194,16 +203,17 @@ impl Tracker {
             system_us: system_us.saturating_sub(self.began.2),
             ..Report::default()
         };
-        let mut totals: [BTreeMap<Vec<u8>, u64>; 2] = Default::default();
+        let mut totals: [BTreeMap<Vec<u8>, u64>; 3] = Default::default();
         for stripe in &self.stripes {
             let keys = stripe.lock(|counts| {
-                for share in 0..3 {
-                    report.requests[share] += counts.requests[share];
-                    report.bytes[share] += counts.bytes[share];
+                for (all, (own, _)) in
+                    [&mut report.requests, &mut report.bytes, &mut report.nanos].into_iter().zip(&*counts)
+                {
+                    all.iter_mut().zip(own).for_each(|(sum, own)| *sum += own);
                 }
                 // The database comes before the name.
                 let owned = |(database, key, total): (u8, &[u8], u64)| ([&[database], key].concat(), total);
-                [&counts.by_requests, &counts.by_bytes].map(|sketch| Vec::from_iter(sketch.keys().map(owned)))
+                counts.each_ref().map(|(_, sketch)| Vec::from_iter(sketch.keys().map(owned)))
             });
             for (totals, keys) in totals.iter_mut().zip(keys) {
                 keys.into_iter().for_each(|(key, total)| *totals.entry(key).or_default() += total);
@@ -212,8 +222,29 @@ impl Tracker {
         let mut hottest = totals.map(|totals| heaviest(totals, REPORTED_KEYS));
         report.databases =
             hottest.each_mut().map(|keys| keys.iter_mut().map(|(key, _)| key.remove(0)).collect());
-        [report.by_requests, report.by_bytes] = hottest;
+        [report.by_requests, report.by_bytes, report.by_nanos] = hottest;
         report
+    }
+}
+
+impl std::fmt::Debug for Tracker {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.plan.fmt(f)
+    }
+}
+
+impl Stopwatch for Tracker {
+    fn now(&self) -> Instant {
+        time::now()
+    }
+
+    fn is_running(&self) -> bool {
+        self.end_if(false)
+    }
+
+    fn note(&self, database: u8, words: &[&[u8]], took: Duration) {
+        let stripe = kv_store::per_thread::slot() % STRIPES;
+        self.add(stripe, (Metric::Nanos, true), database, &words, took.as_nanos() as u64);
     }
 }
 
@@ -284,8 +315,9 @@ impl HotKeys {
     }
 
     /// Replaces the tracker for `HOTKEYS`, or removes it.
-    pub(super) fn set_plan(&self, plan: Option<Plan>) {
+    pub(super) fn set_plan(&self, plan: Option<Plan>, store: &Store) {
         let tracker = plan.map(Tracker::new);
+        store.set_stopwatch(tracker.clone().filter(|it| it.plan.has_cpu).map(|it| it as Arc<dyn Stopwatch>));
         drop(self.trackers.lock(|trackers| {
             self.is_on.store(true, Ordering::Relaxed);
             std::mem::replace(&mut trackers.of_command, tracker)
@@ -304,8 +336,7 @@ impl HotKeys {
     /// Returns the requests for the hottest keys since `kvctl top` began to ask.
     pub(super) fn for_top(&self, sight: &Sight<'_>) -> KeyTotals {
         let known = self.trackers.lock(|trackers| trackers.of_top.clone()).filter(|it| it.end_if(false));
-        let tracker =
-            known.unwrap_or_else(|| Tracker::new(Plan { has_cpu: true, sample: 1, ..Plan::default() }));
+        let tracker = known.unwrap_or_else(|| Tracker::new(Plan { sample: 1, ..Plan::default() }));
         let until = time::now() + TOP_LEASE;
         tracker.end.lock(|end| *end = (Some(until), None));
         drop(self.trackers.lock(|trackers| {

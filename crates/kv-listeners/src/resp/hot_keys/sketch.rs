@@ -42,8 +42,9 @@ impl Sketch {
                 lowest.score -= weight;
                 return;
             }
-            // Among many keys most come once, so a name is copied only when its key comes again.
-            let has_name = lowest.total == 0;
+            // Among many keys most come once, so a name is copied only when its key comes again,
+            // or is much heavier than the last one.
+            let has_name = weight > 8 * lowest.total;
             *lowest = Counter { hash, score: weight, total: weight, database, has_name };
             if has_name {
                 self.name(index, way, key);

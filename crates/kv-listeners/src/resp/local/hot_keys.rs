@@ -14,7 +14,6 @@ use kv_store::acl::{Sight, User};
 use kv_store::redis::{HotKeys as Subcommand, parse_integer};
 use serde::{Deserialize, Serialize};
 
-use super::changes::sight;
 use super::cluster::NO_SLOT_MAP;
 use super::{Context, lower};
 use crate::resp::decode::Arguments;
@@ -50,7 +49,7 @@ pub(in crate::resp) fn answer_node(server: &ServerState, order: &[u8]) -> Result
 fn carry_out(server: &ServerState, order: Order) -> Option<Report> {
     match order {
         Order::Report => return server.hot_keys.report(),
-        Order::Plan(plan) => server.hot_keys.set_plan(plan),
+        Order::Plan(plan) => server.hot_keys.set_plan(plan, server.node.store()),
         Order::Stop => drop(server.hot_keys.stop()),
     }
     None
@@ -73,7 +72,11 @@ fn reply(
     let is_active = reports.iter().any(|report| report.is_active);
     let order = match (subcommand, is_active) {
         (Subcommand::Get, _) if reports.is_empty() => return Ok(Reply::Null),
-        (Subcommand::Get, _) => return Ok(Reply::Array(vec![describe(&reports, &sight(server, user)?)])),
+        (Subcommand::Get, _) => {
+            let sight = Sight::of(user, &server.renames);
+            sight.check_listing().map_err(|reason| format!("NOPERM {reason}"))?;
+            return Ok(Reply::Array(vec![describe(&reports, &sight)]));
+        }
         (Subcommand::Stop, false) => return Ok(Reply::Null),
         (Subcommand::Stop, true) => Order::Stop,
         (Subcommand::Start, true) => return Err("ERR hotkey tracking session already in progress".into()),
@@ -160,15 +163,11 @@ fn parse(server: &ServerState, words: Arguments<'_>) -> Result<Plan, String> {
     Ok(plan)
 }
 
-/// The reply to `HOTKEYS GET`. A node executes the commands of many clients together, so the CPU
-/// time of a key is its share of the requests in the CPU time of all nodes.
+/// The reply to `HOTKEYS GET`.
 fn describe(reports: &[Report], sight: &Sight<'_>) -> Reply {
     let plan = &reports[0].plan;
     let sum = |figure: &dyn Fn(&Report) -> u64| reports.iter().map(figure).sum::<u64>();
-    let cpu_us = sum(&|it| it.user_us + it.system_us);
-    let all_requests = sum(&|it| it.requests[0]).max(1);
-    let in_us =
-        |requests: u64| (u128::from(cpu_us) * u128::from(requests)).div_ceil(all_requests.into()) as u64;
+    let in_us = |nanos: u64| nanos.div_ceil(1000);
     let number = |number: u64| Reply::Integer(number as i64);
     let hottest = |metric: Metric, figure: &dyn Fn(u64) -> u64| {
         let mut totals = BTreeMap::new();
@@ -185,7 +184,7 @@ fn describe(reports: &[Report], sight: &Sight<'_>) -> Reply {
     let ranges = plan.slots.clone().unwrap_or_else(Slots::all).ranges();
     let has_slots = plan.slots.is_some();
     let is_sampled = has_slots && plan.sample > 1;
-    let time_of = |share: usize| number(in_us(sum(&|it| it.requests[share])));
+    let time_of = |share: usize| number(in_us(sum(&|it| it.nanos[share])));
     let bytes_of = |share: usize| number(sum(&|it| it.bytes[share]));
     let fields = [
         ("tracking-active", true, number(reports.iter().any(|it| it.is_active).into())),
@@ -202,7 +201,7 @@ fn describe(reports: &[Report], sight: &Sight<'_>) -> Reply {
         ("total-cpu-time-user-ms", plan.has_cpu, number(sum(&|it| it.user_us) / 1000)),
         ("total-cpu-time-sys-ms", plan.has_cpu, number(sum(&|it| it.system_us) / 1000)),
         ("total-net-bytes", plan.has_net, bytes_of(2)),
-        ("by-cpu-time-us", plan.has_cpu, hottest(Metric::Requests, &in_us)),
+        ("by-cpu-time-us", plan.has_cpu, hottest(Metric::Nanos, &in_us)),
         ("by-net-bytes", plan.has_net, hottest(Metric::Bytes, &|bytes| bytes)),
     ];
     Reply::fields(

@@ -204,8 +204,15 @@ impl Group {
             if time::now() >= deadline || self.leading_term() != Ok(term) {
                 return;
             }
-            // The log refuses the executor's entries after these, which may have the former time.
-            if self.replica().propose(vec![program::set_back(time); SET_BACKS], deadline).is_err() {
+            // Readers of changes must learn of each key that is removed.
+            let removes = !self.adds_details(time);
+            let set_back = || {
+                // The log refuses the executor's entries after these, which may have the former time.
+                let entries = vec![program::set_back(time, removes); if removes { SET_BACKS } else { 1 }];
+                self.replica().propose(entries, deadline).is_ok()
+            };
+            let must_remove = !removes && self.store.summary().has_ended;
+            if must_remove && self.log_time(SET_BACKS, deadline).is_err() || !set_back() {
                 return;
             }
         }

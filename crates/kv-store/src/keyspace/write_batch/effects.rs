@@ -24,10 +24,21 @@ impl WriteBatch<'_> {
     /// gets only the code for that.
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub fn apply(&mut self, effect: Effect<&[u8]>) {
+        if self.adds_details() {
+            std::hint::cold_path();
+            return self.apply_detailed(effect);
+        }
+        self.apply_plain(effect);
+    }
+
+    /// Makes a change without details. Returns false if the entry is stopped.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    pub(super) fn apply_plain(&mut self, effect: Effect<&[u8]>) -> bool {
         let is_logged = self.log(&effect);
         if is_logged {
             self.change(effect);
         }
+        is_logged
     }
 
     /// Removes the reply that [`Effect::Kept`] has stored, if it is there.
@@ -42,7 +53,7 @@ impl WriteBatch<'_> {
         });
     }
 
-    /// Adds an effect that changes no data, whatever the limits on effects are.
+    /// Adds an effect that adds no data, whatever the limits on effects are.
     #[inline(never)]
     pub fn annotate(&mut self, effect: Effect<&[u8]>) {
         effect.put(self.role.writer_mut().expect("only the executor makes entries").entry);
@@ -104,7 +115,8 @@ impl WriteBatch<'_> {
             }
             Effect::Receipt { request_id, answers } => self.pending_mut().note_receipt(request_id, answers),
             Effect::Author(author) => self.note(Note::Author(author)),
-            Effect::Evictions => self.note(Note::Evictions),
+            Effect::Expiries => self.note(Note::Expiries),
+            Effect::Evictions | Effect::Detail(_) => {}
             Effect::Remember(remembered) => self.remember(*remembered),
         }
     }

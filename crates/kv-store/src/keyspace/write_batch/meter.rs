@@ -134,6 +134,11 @@ impl WriteBatch<'_> {
         turns.current.pass();
     }
 
+    /// The time that other fibers have run between its turns.
+    pub(crate) fn waited(&self) -> Duration {
+        self.turns.current.waited()
+    }
+
     /// Whether all its commands together have worked for a turn or longer.
     pub fn has_taken_turn(&self) -> bool {
         self.turns.has_taken_one.get()

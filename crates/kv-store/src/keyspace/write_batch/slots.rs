@@ -60,7 +60,10 @@ impl WriteBatch<'_> {
         Some(Routes { own: self.ownership.clone()?, map: self.map() })
     }
 
-    pub(crate) fn set_ownership(&mut self, ownership: Ownership) {
+    pub(crate) fn set_ownership(&mut self, mut ownership: Ownership) {
+        if self.adds_details() {
+            self.report_ownership(&mut ownership);
+        }
         let value = slots::encode(&ownership);
         self.apply(Effect::Set { database: RESERVED_DATABASE, key: OWNERSHIP, value: &value, deadline: 0 });
         self.ownership = Some(Arc::new(ownership));

@@ -91,9 +91,16 @@ impl WriteBatch<'_> {
     pub(crate) fn save(&mut self, key: HashedKey<'_>, editor: Editor, deadline: u64, origin: Origin) {
         let Editor { collection, edits, .. } = editor;
         let database = self.database;
+        // Any other origin is a value of which nothing has expired.
+        if self.adds_details() && matches!(origin, Origin::Other) {
+            self.report_if_expired(database, key.bytes);
+        }
         let is_logged =
             self.log(&Effect::Edit { database, key: key.bytes, kind: collection.kind(), edits: &edits });
         if is_logged {
+            if self.adds_details() {
+                self.report_edits(key.bytes, &collection, &edits);
+            }
             self.put_edited(database, key, (collection, deadline, origin), &edits);
             self.pending_mut().keep_spare(edits);
         }

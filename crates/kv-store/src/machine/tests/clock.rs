@@ -19,7 +19,7 @@ fn expired_keys_stay_expired_when_the_time_goes_back() {
     let pin = driver.machine.store().view().pin();
     let mut times = Vec::new();
     for _ in 0..3 {
-        driver.apply(set_back(START + 2));
+        driver.apply(set_back(START + 2, true));
         times.push(driver.machine.summary().time);
         assert!((0..1000).all(|key| driver.get(&format!("key{key}")).is_none()));
         driver = Driver::restored(&driver.snapshot());

@@ -139,8 +139,8 @@ fn every_revision_that_is_kept_agrees_with_a_model() {
                 1 | 2 => {
                     // The model has dropped the expired keys, so none may come back.
                     time -= random.below(100_000);
-                    driver.apply(set_back(time));
-                    other.apply_command(driver.index, set_back(time));
+                    driver.apply(set_back(time, true));
+                    other.apply_command(driver.index, set_back(time, true));
                 }
                 _ => {}
             }

@@ -19,6 +19,7 @@ use crate::service::shards::ShardsService;
 
 pub(crate) struct Services {
     pub(crate) change_source: ChangeSource,
+    pub(crate) feed: Arc<ChangeFeed>,
     #[cfg(feature = "sim")]
     pub(crate) calls: Api,
     pub(crate) service: KvService,
@@ -65,17 +66,9 @@ impl Services {
         let Owners { topology, inquiries, resharder, dumper, .. } = owners;
         let Reports { journal, reporter, dashboard, .. } = reports;
         let Upkeep { space_watch, lifecycle, changes, stored_settings, .. } = upkeep;
-        let change_source = ChangeSource {
-            group: Arc::clone(group),
-            barrier: Arc::clone(barrier),
-            frame_bytes: config.settings.max_frame_bytes,
-        };
-        let feed = ChangeFeed {
-            source: change_source.clone(),
-            peers: Arc::clone(peers),
-            topology: Arc::clone(topology),
-            asked: Default::default(),
-        };
+        let change_source = ChangeSource::new(group, barrier, config.settings.max_frame_bytes);
+        let retention = config.settings.changes_retention;
+        let feed = Arc::new(ChangeFeed::new(&change_source, peers, shards, topology, retention));
         let calls = Api {
             config: Arc::clone(config),
             cross_slot: Arc::clone(cross_slot),
@@ -96,7 +89,7 @@ impl Services {
             reporter: Arc::clone(reporter),
             dashboard: Arc::clone(dashboard),
             changes: Arc::clone(changes),
-            feed: Arc::new(feed),
+            feed: Arc::clone(&feed),
             stored_settings: Arc::clone(stored_settings),
             lifecycle: Arc::clone(lifecycle),
         };
@@ -146,6 +139,7 @@ impl Services {
         let api = NodeApi::new(Box::new(calls.clone()), Box::new(calls.clone()));
         Services {
             change_source,
+            feed,
             #[cfg(feature = "sim")]
             calls,
             service,

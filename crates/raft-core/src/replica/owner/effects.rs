@@ -121,6 +121,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     /// Lets the log remove what a snapshot covers and the core does not need.
     pub(super) fn compact(&mut self, meta: SnapshotMeta) {
         self.loads.reader.keep_after(self.core.stored_after());
+        self.loads.reader.keep_history(self.shared.wants_history.load(Ordering::Relaxed));
         self.wal.push(Job::Compact { meta });
     }
 

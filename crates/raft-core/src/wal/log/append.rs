@@ -126,7 +126,10 @@ impl<D: Disk> Wal<D> {
         segment::begin_batch(&mut self.buffer);
         self.buffer.reserve_exact(bytes.next_multiple_of(BUFFER_STEP) as usize);
         let mut records = 0;
-        for write in writes {
+        let committed = self.hard_state.commit_index.max(self.snapshot_index());
+        // The last write whose snapshot replaces the whole log.
+        let mut replacing = None;
+        for (place, write) in writes.iter().enumerate() {
             if let Some(hard_state) = write.hard_state {
                 // Only the last hard state of a batch counts, because the batch is durable as a
                 // whole or not at all.
@@ -142,6 +145,7 @@ impl<D: Disk> Wal<D> {
                     self.terms.compact(meta.last.index);
                 } else {
                     self.terms = TermRuns::after(meta.last.index);
+                    replacing = Some(place);
                 }
                 self.snapshot = Some(meta.clone());
             }
@@ -161,7 +165,10 @@ impl<D: Disk> Wal<D> {
         self.write_batch(records)?;
         let OpenSegment { header, position, .. } = &self.current;
         self.catalog.spans.lock(|spans| {
-            for (first, last) in writes.iter().filter_map(|write| write.runs.first().zip(write.runs.last())) {
+            // The entries that the snapshot has replaced may be others than the committed ones.
+            replacing.into_iter().for_each(|_| spans.cut_after(committed));
+            let valid = writes[replacing.unwrap_or(0)..].iter();
+            for (first, last) in valid.filter_map(|write| write.runs.first().zip(write.runs.last())) {
                 spans.note(header, start..*position, first.first().index..=last.last().index);
             }
         });

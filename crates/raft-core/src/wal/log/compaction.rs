@@ -43,6 +43,9 @@ impl<D: Disk> Wal<D> {
 
     /// Gives up the entries before the snapshot that readers wanted, because the disk is full.
     pub(in crate::wal) fn give_up_trailing(&mut self) {
+        let reader = self.reader();
+        reader.keep_history(false);
+        reader.trim_history(Index::MAX, 0);
         if self.snapshot.is_some() {
             self.cover(self.snapshot_index());
         }
@@ -100,8 +103,13 @@ impl<D: Disk> Wal<D> {
         assert!(max_index <= snapshot, "{path:?} has entry {max_index}, after the snapshot at {snapshot}");
         self.covered -= 1;
         let first = self.current.header.segment - self.sealed.len() as u64;
-        self.catalog.spans.lock(|spans| spans.begin_at(first));
+        let mut kept = self.catalog.kept.lock();
+        let spans = self.catalog.spans.lock(|spans| spans.take_before(first));
+        let keeps = self.catalog.keeps_history.load(Ordering::Relaxed);
+        let is_kept = keeps && kept.add(&*self.disk, &path, bytes, spans);
+        drop(kept);
         match remains {
+            _ if is_kept => {}
             Some(remains) => self.spares.retire(&*self.disk, Spare { path, bytes, remains })?,
             None => self.disk.remove(&path).map_err(WalError::io("remove", &path))?,
         }

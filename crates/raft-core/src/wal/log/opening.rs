@@ -10,6 +10,7 @@ use crate::wal::config::{Beginning, ROOM_PAUSE, WalConfig};
 use crate::wal::disk::Disk;
 use crate::wal::end::EndFile;
 use crate::wal::error::{WalError, twice};
+use crate::wal::history::KeptFiles;
 use crate::wal::identity::Identity;
 use crate::wal::open_segment::{Head, NotWritten, OpenSegment, make_segment};
 use crate::wal::reader::{Catalog, Spans};
@@ -111,6 +112,7 @@ impl<D: Disk> Wal<D> {
             terms.append(entry.id);
         }
         let sealed = opened.segments.into_iter();
+        let kept = KeptFiles::list(&*disk, &dir, last.header.store);
         let wal = Wal {
             end_file: EndFile::new(&disk, &dir, opened.recorded),
             recorder: None,
@@ -129,7 +131,7 @@ impl<D: Disk> Wal<D> {
             covered: 0,
             spares: Spares::default(),
             filler: None,
-            catalog: Catalog::new(opened.spans),
+            catalog: Catalog::new(opened.spans, kept),
             current: OpenSegment {
                 file: opened.file,
                 path: last.path,
@@ -191,7 +193,7 @@ impl<D: Disk> Wal<D> {
             covered: 0,
             spares,
             filler: None,
-            catalog: Catalog::new(Spans::default()),
+            catalog: Catalog::new(Spans::default(), KeptFiles::default()),
             current,
             unsealed: None,
             place,

@@ -1,0 +1,19 @@
+//! The change feed: what readers of `CHANGES` get of the log and of the state.
+//!
+//! ```text
+//!   effects + details of an entry ──► reader ──► listing ◄── first_copy ◄── a pinned revision
+//! ```
+//!
+//! The meaning of some effects depends on the state: an edit may empty its key, and keys expire
+//! without any effect. While a cluster has readers, its leader adds [`Detail`]s to each entry. So a
+//! reader needs nothing but the entry.
+
+pub mod commands;
+pub(crate) mod detail;
+mod first_copy;
+mod listing;
+mod reader;
+
+pub use first_copy::FirstCopy;
+pub use listing::{Happening, KeyChange, Listing, Selection};
+pub use reader::EntryReader;
