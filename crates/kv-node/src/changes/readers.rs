@@ -38,9 +38,16 @@ impl Readers {
         let retention = self.retention.as_millis() as u64;
         let until = (READERS_SETTING, now + retention + retention / RENEWALS);
         let known = self.group.readers_mark(READERS_SETTING);
-        // This node may be behind.
-        if known <= now && self.read(deadline)? <= now {
-            return self.write(&[until, (READERS_SINCE_SETTING, now)], deadline);
+        if known <= now {
+            // This node may be behind.
+            let stored = self.read(deadline)?;
+            let logged = self.group.store.summary().time;
+            let marks = [until, (READERS_SINCE_SETTING, logged)];
+            return if stored > now {
+                Ok(())
+            } else {
+                self.write(&marks[..1 + usize::from(stored <= logged)], deadline)
+            };
         }
         if known < now + retention && !self.is_renewing.swap(true, Ordering::Relaxed) {
             let readers = Arc::clone(self);

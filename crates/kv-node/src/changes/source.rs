@@ -30,7 +30,7 @@ pub(super) const MAX_WAIT: Duration = Duration::from_secs(3);
 const FRUITLESS_LOOK: Duration = Duration::from_micros(200);
 const FRUITLESS_COMMAND: Duration = Duration::from_nanos(500);
 
-/// How far the clock of the node that has seen the first reader may be from that of the log.
+/// How far the clock of the shard that has seen the first reader may be ahead of this one.
 const CLOCK_MARGIN_MS: u64 = 60_000;
 
 /// Where a reader begins, unless that is now.

@@ -205,9 +205,10 @@ impl Group {
     pub fn trim_history(&self, retention: Duration, mut limit_bytes: u64) {
         self.change_log.free_if_idle();
         let history = self.replica().history();
-        let now = self.clock_ms();
+        // The time of the log, because the date of this node may be wrong.
+        let now = self.store.summary().time;
         let has_readers = self.readers_mark(READERS_SETTING) > now;
-        // Until then the marks and the clock may be old.
+        // Until then the marks may be old.
         let is_current = self.is_caught_up() && self.store.keys().is_some();
         if is_current && !has_readers {
             limit_bytes = 0;

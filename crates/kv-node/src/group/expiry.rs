@@ -5,6 +5,7 @@ use std::time::Duration;
 use fiber_runtime::time;
 use kv_process::background::Job;
 use kv_protocol::command::Error;
+use kv_protocol::command::reserved::READERS_SETTING;
 use kv_protocol::slots::Phase;
 use kv_store::keyspace::Summary;
 
@@ -39,14 +40,18 @@ impl Group {
             summary.has_ended || view.can_sweep() || view.is_counting()
         };
         let was_behind = is_behind(&summary);
+        // The nodes drop their history when the time of the log passes the mark of the readers.
+        let readers = Some(self.readers_mark(READERS_SETTING)).filter(|until| *until > summary.time);
+        let lapse = readers.filter(|until| *until <= self.clock_ms());
+        let next_deadline = lapse.map_or(summary.next_deadline, |lapse| lapse.min(summary.next_deadline));
         // Only a source removes the keys that it has sent.
-        if !was_behind && (summary.next_deadline == u64::MAX || self.store.view().has_source()) {
+        if !was_behind && (next_deadline == u64::MAX || self.store.view().has_source()) {
             return Ok(IDLE_PERIOD);
         }
         let deadline = time::now() + PERIOD * 10;
         // Only a leader has a clock.
         let now = self.now(deadline)?;
-        if !was_behind && summary.next_deadline > now {
+        if !was_behind && next_deadline > now {
             return Ok(PERIOD);
         }
         let keys = (entries as usize / 2).clamp(NAMED_KEYS, MAX_NAMED_KEYS);

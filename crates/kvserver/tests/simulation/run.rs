@@ -63,8 +63,6 @@ pub(crate) struct Run {
     pub(crate) evicts: bool,
     /// The setting `strict_ports`.
     pub(crate) has_strict_ports: bool,
-    /// Whether the history of a node has room for all changes of the run.
-    pub(crate) keeps_history: bool,
     pub(crate) victims: Victims,
     is_silent: Spin<bool>,
     ended: Spin<Option<Duration>>,
@@ -228,7 +226,6 @@ fn start(seed: u64, archives: bool, size: Size) -> Run {
         request_timeout,
         evicts,
         has_strict_ports,
-        keeps_history: history == "16MiB",
         victims: Victims::default(),
         is_silent: Spin::default(),
         ended: Spin::default(),

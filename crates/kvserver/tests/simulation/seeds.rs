@@ -87,7 +87,7 @@ const RARE_PATHS: &[&str] = &[
     "fetched a snapshot",
     "this witness leads",
     "sent the snapshot of this witness",
-    "a reader of changes falls behind",
+    "a copy has had the states of the store",
     "a reader of changes sees a flush",
     "a reader of changes has missed nothing",
     "mishap wrong-clock",

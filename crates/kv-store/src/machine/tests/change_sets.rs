@@ -99,7 +99,7 @@ impl Leader {
 }
 
 /// Gives the rows of a group something to work on.
-fn supply(group: &str) -> &'static [&'static str] {
+pub(super) fn supply(group: &str) -> &'static [&'static str] {
     match group {
         "hash" => &["HSET hash0 0 1 1 1 2 2 3 3"],
         "list" => &["RPUSH list0 0 1 2 3 0 1"],
@@ -143,7 +143,7 @@ fn seen(machine: &mut KvMachine, since: u64, index: u64) -> impl PartialEq + std
 }
 
 /// Ends the packed form of what [`supply`] makes.
-fn enlarge(group: &str) -> Option<String> {
+pub(super) fn enlarge(group: &str) -> Option<String> {
     let command = match group {
         "hash" => "HSET hash0 long",
         "list" => "RPUSH list0",

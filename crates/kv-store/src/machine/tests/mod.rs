@@ -16,6 +16,8 @@ mod defragmentation;
 
 mod effects;
 
+mod feed;
+
 mod fields;
 
 pub(crate) mod turns;

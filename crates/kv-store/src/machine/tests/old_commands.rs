@@ -34,7 +34,7 @@ fn after<T>(driver: &Driver, lines: &[&str], inspect: impl FnOnce(&WriteBatch<'_
     let mut batch = WriteBatch::for_entry(&driver.machine.contents, &counts, driver.index + 1, START)
         .with_old_rules(entry.rules, entry.value_bytes);
     batch.set_pending(&mut pending);
-    batch.begin_committed(driver.index + 1, 0);
+    batch.begin_committed(driver.index + 1, 0, false);
     assert_eq!(execute(&mut batch, &entry).len(), lines.len());
     inspect(&batch)
 }

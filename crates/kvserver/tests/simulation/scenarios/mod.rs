@@ -3,6 +3,7 @@
 mod archive;
 mod archive_mishaps;
 mod blocked;
+mod changes;
 mod connections;
 mod counts;
 mod cross_slot;

@@ -13,10 +13,13 @@ use crate::run::{Run, TAGS};
 use crate::simulate::{SETTLE_TIME, concurrently, within};
 use crate::trace;
 
-/// No other workload uses it, so it can be flushed.
-const DATABASE: usize = 7;
+/// No other workload uses it, so it can be flushed. The next one is that of the ledgers.
+pub(super) const DATABASE: usize = 7;
 
 const PATTERN: &str = "*copied*";
+
+/// The faults after which a cluster lacks the disk of a data node.
+const LOSSES: [&str; 3] = ["replaced-disk", "removal", "conversion"];
 
 /// The number of pairs of keys that are kept; older ones are deleted.
 const KEPT_PAIRS: usize = 10;
@@ -72,8 +75,6 @@ struct Reader<'a> {
     first_pair: usize,
     written: Vec<String>,
     removed: BTreeSet<String>,
-    /// How often nodes had started before the first fault.
-    starts: u64,
 }
 
 impl<'a> Reader<'a> {
@@ -90,7 +91,6 @@ impl<'a> Reader<'a> {
             first_pair: 0,
             written: Vec::new(),
             removed: BTreeSet::new(),
-            starts: trace::count("recovered"),
         }
     }
 
@@ -177,25 +177,38 @@ impl<'a> Reader<'a> {
 
     /// Returns the reply to the last line, unless a fault prevents it.
     fn ask(&mut self, request: &str) -> Option<Value> {
-        let mut client = self.client.take().unwrap_or_else(|| connect(self.run));
-        client.send(request);
-        let mut last = None;
-        for _ in request.lines() {
-            let reply = client.receive(self.run.longest_request()).ok()?;
-            if reply.error_code() == Some("HISTORYGONE") {
-                tracing::debug!(?reply, "a reader of changes falls behind");
-                // A node that loads a snapshot lacks the changes before it.
-                let has_restarts = trace::count("recovered") > self.starts;
-                let is_possible =
-                    !self.run.keeps_history || has_restarts || trace::count("installed a snapshot") > 0;
-                assert!(is_possible, "{client} has all changes, and answers {reply:?}");
-                self.cursor = None;
-                return None;
-            }
-            let Outcome::Done(reply) = Outcome::of(reply) else { return None };
-            last = Some(reply);
-        }
-        self.client = Some(client).filter(|_| !one_in(30));
-        last
+        ask_changes(self.run, &mut self.client, request)?.map_err(|Gone| self.cursor = None).ok()
     }
+}
+
+/// The changes after a cursor are gone, for a cause that the manual names.
+pub(super) struct Gone;
+
+/// Returns the reply to the last line of a request, unless a fault prevents it.
+pub(super) fn ask_changes(
+    run: &Run,
+    kept: &mut Option<Client>,
+    request: &str,
+) -> Option<Result<Value, Gone>> {
+    let mut client = kept.take().unwrap_or_else(|| connect(run));
+    client.send(request);
+    let mut last = None;
+    for _ in request.lines() {
+        let reply = client.receive(run.longest_request()).ok()?;
+        if let (Some("HISTORYGONE"), Value::Error(text)) = (reply.error_code(), &reply) {
+            tracing::debug!(text, "a reader of changes loses its place");
+            // A node that has installed a snapshot lacks the changes before it, so the disk that
+            // is lost may have been the only one with them.
+            let lost_disks: u64 = LOSSES.iter().map(|name| trace::count(&format!("fault {name}"))).sum();
+            let may_be_lost = lost_disks > 0 && trace::count("installed a snapshot") + lost_disks > 2;
+            let is_possible = text.contains("first copy")
+                || text.contains("no longer kept") && (may_be_lost || trace::count("fault full-disk") > 0);
+            assert!(is_possible, "{client} answers {text} to {request}");
+            return Some(Err(Gone));
+        }
+        let Outcome::Done(reply) = Outcome::of(reply) else { return None };
+        last = Some(reply);
+    }
+    *kept = Some(client).filter(|_| !one_in(30));
+    last.map(Ok)
 }

@@ -5,6 +5,7 @@ mod caches;
 mod changes;
 pub(crate) mod histories;
 mod history;
+mod ledgers;
 pub(crate) mod libraries;
 mod library;
 pub(crate) mod logins;
@@ -26,7 +27,7 @@ use crate::run::Run;
 
 type Workload = fn(&Run);
 
-pub(crate) const WORKLOADS: [(&str, Workload); 11] = [
+pub(crate) const WORKLOADS: [(&str, Workload); 12] = [
     ("appends", appends::run),
     ("types", types::run),
     ("optimistic", optimistic::run),
@@ -35,6 +36,7 @@ pub(crate) const WORKLOADS: [(&str, Workload); 11] = [
     ("messages", messages::run),
     ("watches", watches::run),
     ("changes", changes::run),
+    ("ledgers", ledgers::run),
     ("caches", caches::run),
     ("pages", pages::run),
     ("restores", restores::run),

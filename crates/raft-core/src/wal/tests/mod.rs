@@ -5,6 +5,7 @@ mod damage;
 mod end;
 mod errors;
 mod faults;
+mod history;
 mod identity;
 mod life;
 mod reader;
