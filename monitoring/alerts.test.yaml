@@ -523,3 +523,34 @@ tests:
         exp_samples:
           - {labels: '{alertname="KvJobFailing", severity="warning", instance="a"}', value: 1}
           - {labels: '{alertname="KvFsyncSlow", severity="warning", instance="c"}', value: 1}
+
+  # Node a has used 6 % of its room for changes, but a day of its writes does not fit. A day of the writes of node b fits.
+  # Node c writes as much as node a, without readers. Node d is idle, and has used 90 % of its room.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_wal_written_bytes_total{job="kvserver", instance="a"}', values: "0+2000x30"}
+      - {series: 'kv_history_bytes{job="kvserver", instance="a"}', values: "0+2000x30"}
+      - {series: 'kv_history_age_seconds{job="kvserver", instance="a"}', values: "60+60x30"}
+      - {series: 'kv_history_limit_bytes{job="kvserver", instance="a"}', values: "1000000x30"}
+      - {series: 'kv_history_retention_seconds{job="kvserver", instance="a"}', values: "86400x30"}
+      - {series: 'kv_wal_written_bytes_total{job="kvserver", instance="b"}', values: "0+500x30"}
+      - {series: 'kv_history_bytes{job="kvserver", instance="b"}', values: "720000x30"}
+      - {series: 'kv_history_age_seconds{job="kvserver", instance="b"}', values: "86400x30"}
+      - {series: 'kv_history_limit_bytes{job="kvserver", instance="b"}', values: "1000000x30"}
+      - {series: 'kv_history_retention_seconds{job="kvserver", instance="b"}', values: "86400x30"}
+      - {series: 'kv_wal_written_bytes_total{job="kvserver", instance="c"}', values: "0+2000x30"}
+      - {series: 'kv_history_bytes{job="kvserver", instance="c"}', values: "0x30"}
+      - {series: 'kv_history_age_seconds{job="kvserver", instance="c"}', values: "0x30"}
+      - {series: 'kv_history_limit_bytes{job="kvserver", instance="c"}', values: "1000000x30"}
+      - {series: 'kv_history_retention_seconds{job="kvserver", instance="c"}', values: "86400x30"}
+      - {series: 'kv_wal_written_bytes_total{job="kvserver", instance="d"}', values: "0x30"}
+      - {series: 'kv_history_bytes{job="kvserver", instance="d"}', values: "900000x30"}
+      - {series: 'kv_history_age_seconds{job="kvserver", instance="d"}', values: "86400x30"}
+      - {series: 'kv_history_limit_bytes{job="kvserver", instance="d"}', values: "1000000x30"}
+      - {series: 'kv_history_retention_seconds{job="kvserver", instance="d"}', values: "86400x30"}
+    promql_expr_test:
+      - eval_time: 30m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="KvChangesRetentionShort", severity="warning", instance="a"}', value: 1}
+          - {labels: '{alertname="KvChangesRetentionShort", severity="warning", instance="d"}', value: 1}

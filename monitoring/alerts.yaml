@@ -127,6 +127,19 @@ groups:
         annotations:
           summary: "The disk of node {{ $labels.instance }} is full within a day if it goes on like this"
 
+      # The first condition predicts from the writes of the last hour. The second one finds a history that earlier writes have nearly filled.
+      # The age is 0 in a cluster without readers.
+      - alert: KvChangesRetentionShort
+        expr: >
+          (rate(kv_wal_written_bytes_total[1h]) * kv_history_retention_seconds > kv_history_limit_bytes
+          or kv_history_bytes > 0.8 * kv_history_limit_bytes)
+          and kv_history_age_seconds > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} is running out of room for the retention of CHANGES"
+          description: "A reader that stays away may get HISTORYGONE. Enlarge the disk, raise changes_disk_percent, or lower changes_retention."
+
       - alert: KvOutOfMemory
         expr: kv_memory_full == 1 and on (job, instance) kv_raft_is_leader == 1
         for: 1m
