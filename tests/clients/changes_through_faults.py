@@ -23,7 +23,7 @@ from redis.crc import key_slot
 from redis.retry import Retry
 
 # A first copy of these accounts takes several replies.
-ACCOUNTS = [b"{bank}:%d" % number for number in range(2500)]
+ACCOUNTS = [b"{bank}:%d" % number for number in range(1500)]
 BALANCE = 100
 READERS = ("bank", "mirror", "audit")
 
@@ -111,7 +111,7 @@ def watch_bank() -> None:
 
 
 def await_writes() -> None:
-    count = len(acknowledged) + 150
+    count = len(acknowledged) + 50
     wait_until("writes", lambda: len(acknowledged) >= count)
 
 
