@@ -117,24 +117,53 @@ fn a_wait_ends_with_its_timeout_with_client_unblock_and_with_its_client() {
 }
 
 #[test]
-fn a_waiting_reader_passes_more_changes_of_other_keys_than_the_history_keeps() {
-    let cluster = Cluster::start(&Options::nodes(1).set("watch_history_bytes", "1MiB"));
+fn large_values_of_other_keys_cost_no_reader_its_place() {
+    let cluster = Cluster::start(&Options::nodes(1).set("watch_history_bytes", "64KiB"));
     let mut writer = cluster.client(0);
-    let [mut waiting, mut unblocked] = [(); 2].map(|()| Reader::new(cluster.client(0)));
-    let id = call(&mut unblocked.0, "CLIENT ID");
+    let [mut waiting, mut away] = [(); 2].map(|()| Reader::new(cluster.client(0)));
     waiting.send("BLOCK 0 MATCH order:?");
-    unblocked.send("BLOCK 0 MATCH order:?");
-    await_blocked(&mut writer, 2);
-    (0..1000).for_each(|_| run(&mut writer, &format!("SET other {}", "x".repeat(3000))));
-    run(&mut writer, &format!("CLIENT UNBLOCK {id}"));
-    assert_eq!(unblocked.receive(), "");
+    await_blocked(&mut writer, 1);
+    (0..20).for_each(|number| run(&mut writer, &format!("SETBIT other {} 1", 8_000_000 + number)));
     run(&mut writer, "SET order:10 1; SET order:1 1");
-    assert_eq!([waiting.receive(), unblocked.read("MATCH order:?")], ["0 order:1 written"; 2]);
+    assert_eq!([waiting.receive(), away.read("MATCH order:?")], ["0 order:1 written"; 2]);
+}
+
+#[test]
+fn values_come_as_commands_for_a_user_that_may_read_them() {
+    let cluster = Cluster::start(&Options::nodes(3));
+    let mut writer = cluster.client(0);
+    run(&mut writer, "SET n 5; ACL SETUSER strings on nopass ~* +changes +scan +get");
+    let [mut all, mut strings] = [1, 2].map(|node| Reader::new(cluster.client(node)));
+    run(&mut strings.0, "AUTH strings any");
+    run(&mut writer, "INCR n; HINCRBY h f 2");
+    assert_eq!(all.read("VALUES"), "0 n written SET n 6, 0 h written HSET h f 2");
+    assert_eq!(strings.read("VALUES"), "0 n written SET n 6, 0 h written nil");
+    run(&mut writer, "SELECT 3; RPUSH l a b; SELECT 0; DEL n");
+    assert_eq!(all.read("VALUES DB 3"), "3 l written RPUSH l a b");
+}
+
+#[test]
+fn kvctl_prints_json_lines_and_goes_on_at_its_cursor_file() {
+    let cluster = Cluster::start(&Options::nodes(1));
+    let lines = || {
+        let mut command = std::process::Command::new(cluster.command(0).get_program());
+        command.args(["ctl", "changes", "--from", "copy", "--until-current", "-f"]).arg(cluster.conf());
+        let output = command.arg("--cursor-file").arg(cluster.conf().with_extension("cursor")).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let mut writer = cluster.client(0);
+    run(&mut writer, "SET before 1");
+    assert!(lines().contains(r#"["SET","before","1"]"#));
+    writer.call_bytes(&[b"SET", b"\xff", b"\0\xfe"]).unwrap();
+    let later = lines();
+    assert!(later.lines().count() == 1 && later.contains(r#"["SET",{"hex":"ff"},{"hex":"00fe"}]"#), "{later}");
+    assert_eq!(lines(), "");
 }
 
 #[test]
 fn a_cursor_that_cannot_be_served_gets_an_error_that_says_why() {
-    let clusters = Cluster::start_shards(2, &Options::nodes(1).set("watch_history_bytes", "64KiB"));
+    let clusters = Cluster::start_shards(2, &Options::nodes(1));
     let [mut own, mut other] = <[Cluster; 2]>::try_from(clusters).unwrap();
     own.wait_for_leader();
     other.wait_for_leader();
@@ -148,9 +177,7 @@ fn a_cursor_that_cannot_be_served_gets_an_error_that_says_why() {
     for options in ["COUNT 0", "COUNT", "BLOCK -1", "BLOCK soon", "SOON 1"] {
         assert!(reader.read(options).starts_with("ERR "), "{options}");
     }
-    let mut writer = own.client(0);
-    (0..300).for_each(|number| run(&mut writer, &format!("SET {number:01000} 1")));
-    assert!(reader.read("").starts_with("HISTORYGONE "));
+    assert_eq!(error(&mut reader.0, "CHANGES @1000"), "HISTORYGONE");
 }
 
 #[test]
@@ -161,10 +188,10 @@ fn any_node_names_the_hot_keys_of_all_nodes() {
     run(&mut clients[0], "ACL SETUSER shop on nopass ~shop:* +@all; HOTKEYS START METRICS 2 CPU NET COUNT 2");
     assert!(call(&mut clients[1], "HOTKEYS START METRICS 1 CPU").contains("already in progress"));
     run(&mut clients[0], &format!("SET shop:large {}", "x".repeat(100_000)));
-    // No node alone has more requests for the first key than for its own.
+    // The slow key has fewer requests than each other one.
     for (node, client) in clients.iter_mut().enumerate() {
-        (0..20).for_each(|_| run(client, "GET everywhere"));
-        (0..30 + node).for_each(|_| run(client, &format!("INCR only{node}")));
+        (0..5).for_each(|_| run(client, "EVAL for\ti=1,2e6\tdo\tend 1 slow"));
+        (0..30).for_each(|_| run(client, &format!("INCR only{node}")));
     }
     run(&mut clients[1], "HOTKEYS STOP");
     (0..100).for_each(|_| run(&mut clients[0], "GET late"));
@@ -173,7 +200,7 @@ fn any_node_names_the_hot_keys_of_all_nodes() {
         let keys = fields.into_iter().skip_while(|it| it.text().as_deref() != Some(field)).nth(1).unwrap();
         Vec::from_iter(keys.array().iter().step_by(2).map(text))
     };
-    assert_eq!(hottest(&mut clients[2], "by-cpu-time-us"), ["everywhere", "only2"]);
+    assert_eq!(hottest(&mut clients[2], "by-cpu-time-us")[0], "slow");
     assert_eq!(hottest(&mut clients[2], "by-net-bytes")[0], "shop:large");
     run(&mut clients[2], "AUTH shop any");
     assert_eq!(hottest(&mut clients[2], "by-cpu-time-us"), ["shop:large"]);

@@ -30,6 +30,9 @@ const IDLE_TIME: Duration = Duration::from_secs(5);
 /// The reads of the disk at a time. Further readers wait, and may then share one of them.
 const MAX_LOADS: usize = 2;
 
+/// The files that one check removes for their age. It reads the end of each.
+const MAX_OUTDATED: usize = 8;
+
 /// The first bytes of an entry that its checksum covers.
 const CHECKED_BYTES: usize = 256;
 
@@ -204,7 +207,7 @@ impl Group {
     /// when the readers have left.
     pub fn trim_history(&self, retention: Duration, mut limit_bytes: u64) {
         self.change_log.free_if_idle();
-        let history = self.replica().history();
+        let mut history = self.replica().history();
         // The time of the log, because the date of this node may be wrong.
         let now = self.store.summary().time;
         let has_readers = self.readers_mark(READERS_SETTING) > now;
@@ -217,9 +220,13 @@ impl Group {
         let knows_age = is_current && has_readers && !self.store.view().has_source();
         let is_old =
             |end: &Index| self.time_at(1, *end).is_some_and(|it| it + (retention.as_millis() as u64) < now);
-        let outdated = history.oldest_file_end.filter(|end| knows_age && is_old(end));
-        if outdated.is_some() || history.bytes > limit_bytes {
+        for _ in 0..MAX_OUTDATED {
+            let outdated = history.oldest_file_end.filter(|end| knows_age && is_old(end));
+            if outdated.is_none() && history.bytes <= limit_bytes {
+                break;
+            }
             offload(|| self.replica().trim_history(outdated.map_or(0, |end| end + 1), limit_bytes));
+            history = self.replica().history();
         }
         let oldest_ms = knows_age.then(|| self.time_at(0, history.first)).flatten();
         let oldest_ms = oldest_ms.map_or(0, |time| time.max(self.readers_mark(READERS_SINCE_SETTING)));

@@ -105,7 +105,8 @@ fn changes_leave_after_the_retention_and_none_are_kept_when_the_readers_have_lef
             cursors.iter().find(|(at, _)| trace::now() - *at < Duration::from_secs(29)).unwrap();
         assert!(read(&follower, within_retention).unwrap().len() > 400);
         assert_eq!(read(&follower, &first), Err("HISTORYGONE".to_owned()));
-        assert!((29.0..40.0).contains(&follower.metric("kv_history_age_seconds")));
+        let age = follower.metric("kv_history_age_seconds");
+        assert!((29.0..35.0).contains(&age), "{age}");
 
         let last = cursor(&mut client, "$");
         time::sleep(Duration::from_secs(36));
@@ -125,10 +126,14 @@ fn changes_stay_within_their_share_of_the_disk_and_stop_no_write() {
         let leader = cluster.leader(0);
         let mut client = leader.connect();
         let first = cursor(&mut client, "$");
-        write(&mut client, "a", 2 * CAPACITY / 8000);
-        time::sleep(Duration::from_secs(2));
+        for _ in 0..20 {
+            write(&mut client, "a", 50);
+            time::sleep(Duration::from_millis(500));
+        }
         assert!((CAPACITY / 10..=CAPACITY / 5).contains(&kept_bytes(&leader)), "{}", kept_bytes(&leader));
         assert_eq!(read(&leader, &first), Err("HISTORYGONE".to_owned()));
+        // These would fill the disk between two checks.
+        write(&mut client, "a", 2 * CAPACITY / 4000);
     });
 }
 
@@ -160,6 +165,7 @@ fn a_cursor_of_writes_that_an_older_disk_lacks_gets_an_error() {
 fn a_dead_shard_does_not_delay_the_changes_of_another() {
     scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {
         within(SETTLE_TIME, || cluster.move_slot("{a}", 0).and_then(|()| cluster.move_slot("{b}", 1)));
+        cluster.await_moves();
         let mut client = cluster.leader(0).connect();
         let mut cursor = cursor(&mut client, "$");
         write(&mut client, "{a}", 40);
