@@ -15,6 +15,9 @@ use kv_protocol::wire::is_refusal;
 use kv_store::keyspace::feed::{KeyChange, Listing};
 use kv_transfer::terminal::StopKeys;
 use kv_transfer::{moment, say};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{FileType, fstat};
+use rustix::io::ioctl_fionread;
 use serde_json::{Map, Value, json};
 
 use crate::output::insert_bytes;
@@ -30,10 +33,15 @@ const CALL_TIME: Duration = Duration::from_secs(20);
 /// The pause after a node has failed.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// How often a pipe is checked while it has unread lines.
+const PIPE_PERIOD: Timespec = Timespec { tv_sec: 0, tv_nsec: 1_000_000 };
+
+const ADVICE: &str = ". Begin again without the old cursor file: --from copy prints all keys first, and --from oldest what is kept";
+
 #[derive(Args)]
 pub(crate) struct Changes {
     /// Keep the cursor in this file, and go on from there if it exists. The cursor is saved after
-    /// its lines are written, so after a crash some lines may come again
+    /// the next program has read its lines, so after a crash some lines may come again
     #[arg(long, value_name = "FILE")]
     cursor_file: Option<PathBuf>,
     /// Where to begin without a cursor: now, oldest, copy (all keys, and then their changes), or a
@@ -77,7 +85,10 @@ impl Changes {
             let words = self.words(saved.as_ref().unwrap_or(&self.from), session.database, outage.has_begun);
             let Some((Progress { cursor, lag_ms }, changes)) = outage.ask(session, words)? else { continue };
             let lines = Vec::from_iter(changes.iter().map(|change| self.line(change)));
-            if !lines.is_empty() && session.output.write(lines.join("\n").as_bytes()).is_err() {
+            let is_written = lines.is_empty() || session.output.write(lines.join("\n").as_bytes()).is_ok();
+            if self.cursor_file.is_some() && !(is_written && await_empty_pipe()) {
+                return Err(CtlError::Start("the output was closed before all changes were read".to_owned()));
+            } else if !is_written {
                 break;
             }
             if let Some(file) = self.cursor_file.as_ref().filter(|_| saved.as_ref() != Some(&cursor)) {
@@ -123,13 +134,31 @@ impl Changes {
     }
 }
 
+/// Waits until the next program has read the output, if that is a pipe. Returns false if the program
+/// has ended before.
+fn await_empty_pipe() -> bool {
+    let output = io::stdout();
+    let is_pipe = fstat(&output).is_ok_and(|it| FileType::from_raw_mode(it.st_mode) == FileType::Fifo);
+    let has_unread = || is_pipe && ioctl_fionread(&output).is_ok_and(|bytes| bytes > 0);
+    while has_unread() {
+        // Without wanted events, only the end of the reader is reported.
+        if poll(&mut [PollFd::new(&output, PollFlags::empty())], Some(&PIPE_PERIOD)) == Ok(1) {
+            return !has_unread();
+        }
+    }
+    true
+}
+
 /// `None` if there is no such file.
 fn read_cursor(file: &Path) -> Result<Option<String>, CtlError> {
     match std::fs::read_to_string(file) {
-        Ok(text) => {
-            Ok(Some(text.trim_start_matches('\u{feff}').trim().to_owned()).filter(|it| !it.is_empty()))
+        Ok(text) => match text.trim_start_matches('\u{feff}').trim() {
+            "" => Err(unusable("read", file, &io::Error::other("it is empty: remove it to begin again"))),
+            cursor => Ok(Some(cursor.to_owned())),
+        },
+        Err(error) if error.kind() == io::ErrorKind::NotFound && file.with_file_name(".").is_dir() => {
+            Ok(None)
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(unusable("read", file, &error)),
     }
 }
@@ -170,12 +199,11 @@ impl Outage {
                     .ok_or_else(|| CtlError::Start(format!("the answer of {node} cannot be read")));
             }
             Err(CallError::Remote(status)) if status.code() == Code::Application || is_refusal(&status) => {
-                let (cause, advice) = status
-                    .message()
-                    .split_once(". Take a new cursor")
-                    .map_or((status.message(), ""), |(cause, _)| {
-                        (cause, ". Remove the cursor file, and begin again with --from copy")
-                    });
+                let cause = status.message();
+                let advice = match cause.split(' ').next() {
+                    Some("HISTORYGONE" | "WRONGCLUSTER" | "BADCURSOR") => ADVICE,
+                    _ => "",
+                };
                 return Err(CtlError::Start(format!("{cause}{advice}")));
             }
             Err(error) => error,

@@ -19,7 +19,7 @@ const CONNECTION_NOTE: &str =
 
 /// Whether a command works on the keys of one database.
 pub(crate) fn takes_database(command: &str) -> bool {
-    ["prompt", "restore"].contains(&command) || KEY_COMMANDS.split(' ').any(|name| name == command)
+    ["changes", "prompt", "restore"].contains(&command) || KEY_COMMANDS.split(' ').any(|name| name == command)
 }
 
 /// Returns `program` with this layout. It accepts the same arguments.

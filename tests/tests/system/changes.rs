@@ -128,6 +128,20 @@ fn large_values_of_other_keys_cost_no_reader_its_place() {
     assert_eq!([waiting.receive(), away.read("MATCH order:?")], ["0 order:1 written"; 2]);
 }
 
+/// A start removes the files that the log has kept for followers. Readers still need them.
+#[test]
+fn a_restart_of_all_nodes_leaves_no_gap() {
+    let mut cluster = Cluster::start(&Options::nodes(3).set("snapshot_log_bytes", "8MiB"));
+    let cursor = Reader::new(cluster.client(0)).1;
+    let mut writer = cluster.client(0);
+    (0..30).for_each(|number| run(&mut writer, &format!("SET {number} {}", "x".repeat(1 << 20))));
+    (0..3).for_each(|node| cluster.kill(node));
+    (0..3).for_each(|node| cluster.start_node(node));
+    cluster.wait_until_ready();
+    let mut reader = Reader(cluster.client(1), cursor);
+    (0..30).for_each(|number| assert_eq!(reader.read("COUNT 1"), format!("0 {number} written")));
+}
+
 #[test]
 fn values_come_as_commands_for_a_user_that_may_read_them() {
     let cluster = Cluster::start(&Options::nodes(3));
@@ -138,6 +152,15 @@ fn values_come_as_commands_for_a_user_that_may_read_them() {
     run(&mut writer, "INCR n; HINCRBY h f 2");
     assert_eq!(all.read("VALUES"), "0 n written SET n 6, 0 h written HSET h f 2");
     assert_eq!(strings.read("VALUES"), "0 n written SET n 6, 0 h written nil");
+    run(&mut writer, &format!("SET large {}", "x".repeat(250_000)));
+    all.read("");
+    run(&mut writer, "EVAL for\ti=1,60\tdo\tredis.call('copy','large',i)end 0");
+    let copies = all.read("VALUES");
+    assert!(copies.ends_with("0 60 written COPY large 60 REPLACE"), "{copies:.200}");
+    run(&mut writer, "XADD x 1-0 a b; XADD x 2-0 c d; XDEL x 2-0");
+    all.read("");
+    run(&mut writer, "EVAL redis.call('restore','y',0,redis.call('dump','x')) 0");
+    assert!(all.read("VALUES").ends_with("XSETID y 2-0"));
     run(&mut writer, "SELECT 3; RPUSH l a b; SELECT 0; DEL n");
     assert_eq!(all.read("VALUES DB 3"), "3 l written RPUSH l a b");
 }
@@ -145,10 +168,14 @@ fn values_come_as_commands_for_a_user_that_may_read_them() {
 #[test]
 fn kvctl_prints_json_lines_and_goes_on_at_its_cursor_file() {
     let cluster = Cluster::start(&Options::nodes(1));
-    let lines = || {
+    let kvctl = || {
         let mut command = std::process::Command::new(cluster.command(0).get_program());
         command.args(["ctl", "changes", "--from", "copy", "--until-current", "-f"]).arg(cluster.conf());
-        let output = command.arg("--cursor-file").arg(cluster.conf().with_extension("cursor")).output().unwrap();
+        command.arg("--cursor-file").arg(cluster.conf().with_extension("cursor"));
+        command
+    };
+    let lines = || {
+        let output = kvctl().output().unwrap();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     };
@@ -156,8 +183,15 @@ fn kvctl_prints_json_lines_and_goes_on_at_its_cursor_file() {
     run(&mut writer, "SET before 1");
     assert!(lines().contains(r#"["SET","before","1"]"#));
     writer.call_bytes(&[b"SET", b"\xff", b"\0\xfe"]).unwrap();
+    // The consumer reads one byte of the line, and ends.
+    let mut unread = kvctl().stdout(std::process::Stdio::piped()).spawn().unwrap();
+    std::io::Read::read_exact(&mut unread.stdout.take().unwrap(), &mut [0]).unwrap();
+    assert!(!unread.wait().unwrap().success());
     let later = lines();
-    assert!(later.lines().count() == 1 && later.contains(r#"["SET",{"hex":"ff"},{"hex":"00fe"}]"#), "{later}");
+    assert!(
+        later.lines().count() == 1 && later.contains(r#"["SET",{"hex":"ff"},{"hex":"00fe"}]"#),
+        "{later}"
+    );
     assert_eq!(lines(), "");
 }
 

@@ -100,6 +100,7 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         session: Session::new(login, account.clone()),
         has_newest_users: false,
         knew_users: false,
+        waits_since: None,
         users_view: permit::UsersView::default(),
         backlog: None,
         push_handle: None,
@@ -151,6 +152,8 @@ struct ClientConnection<'a> {
     has_newest_users: bool,
     /// The value of `Access::knew_users` when the connection last checked for changed users.
     knew_users: bool,
+    /// When the deadline of the first batch begins, if that has waited for the users.
+    waits_since: Option<Instant>,
     users_view: permit::UsersView,
     /// Set while the client does not read its replies. The connection then counts as busy.
     backlog: Option<Backlog>,

@@ -19,7 +19,7 @@ use std::fmt;
 use kv_protocol::slots::{SHARD_BIT, ShardId};
 use serde::{Deserialize, Serialize};
 
-use crate::group::Place;
+use crate::group::LogPoint;
 
 /// The fields of a position in each version.
 const FIELDS: [usize; 2] = [4, 7];
@@ -48,10 +48,10 @@ pub(super) struct Position {
     pub(super) cluster: u64,
     /// Its next entry may be [`Position::FIRST_GAIN`] or [`Position::WITHOUT_SLOTS`].
     #[serde(flatten)]
-    pub(super) place: Place,
+    pub(super) point: LogPoint,
     /// The shard has gained no slots after this move, as far as the cursor has come.
     pub(super) gained: u64,
-    /// The next page of a first copy, which ends at `place`; 0 without one.
+    /// The next page of a first copy, which ends at `point`; 0 without one.
     #[serde(default)]
     pub(super) copy: u64,
 }
@@ -64,11 +64,11 @@ impl Position {
     pub(super) const FIRST_GAIN: u64 = 1 << SHARD_BIT;
 
     pub(super) fn is_read(&self) -> bool {
-        self.place.next != Position::WITHOUT_SLOTS
+        self.point.next != Position::WITHOUT_SLOTS
     }
 
     fn fields(&self) -> [u64; 7] {
-        let Place { next, time, name } = self.place;
+        let LogPoint { next, time, name } = self.point;
         [self.shard.into(), self.cluster, next, self.gained, time, name, self.copy]
     }
 
@@ -77,7 +77,7 @@ impl Position {
             std::array::from_fn(|it| fields.get(it).map_or(0, |it| *it));
         let shard = ShardId::try_from(shard).ok()?;
         let is_possible = next <= Position::FIRST_GAIN && (name == 0 || next > 1);
-        is_possible.then_some(Position { shard, cluster, place: Place { next, time, name }, gained, copy })
+        is_possible.then_some(Position { shard, cluster, point: LogPoint { next, time, name }, gained, copy })
     }
 }
 
@@ -109,17 +109,17 @@ impl Cursor {
             }
             Some(Boundary::Lost { number, target, has_slots }) => {
                 self.transit.push((number, target));
-                let place = Place { next: Position::FIRST_GAIN, ..Place::default() };
+                let point = LogPoint { next: Position::FIRST_GAIN, ..LogPoint::default() };
                 match self.positions.iter_mut().find(|position| position.shard == target) {
-                    Some(position) if !position.is_read() => position.place = place,
+                    Some(position) if !position.is_read() => position.point = point,
                     Some(_) => {}
                     None => {
                         let gained = self.first_move;
-                        self.positions.push(Position { shard: target, cluster: 0, place, gained, copy: 0 });
+                        self.positions.push(Position { shard: target, cluster: 0, point, gained, copy: 0 });
                     }
                 }
                 if !has_slots && self.transit.iter().all(|(_, target)| *target != reached.shard) {
-                    reached.place = Place { next: Position::WITHOUT_SLOTS, ..Place::default() };
+                    reached.point = LogPoint { next: Position::WITHOUT_SLOTS, ..LogPoint::default() };
                 }
             }
             None => {}
@@ -173,7 +173,7 @@ mod tests {
         Position {
             shard,
             cluster: 0xc1 + u64::from(shard),
-            place: Place { next, time: 77, name: 5 },
+            point: LogPoint { next, time: 77, name: 5 },
             gained: 0,
             copy: 0,
         }
@@ -184,7 +184,7 @@ mod tests {
         let mut cursor = Cursor::new(vec![at(0, 10)]);
         cursor.advance(at(0, 20), Some(Boundary::Lost { number: 1, target: 4, has_slots: false }));
         let next =
-            |cursor: &Cursor| Vec::from_iter(cursor.positions.iter().map(|it| (it.shard, it.place.next)));
+            |cursor: &Cursor| Vec::from_iter(cursor.positions.iter().map(|it| (it.shard, it.point.next)));
         assert_eq!(next(&cursor), [(0, Position::WITHOUT_SLOTS), (4, Position::FIRST_GAIN)]);
         assert_eq!(Cursor::parse(cursor.to_string().as_bytes()).as_ref(), Some(&cursor));
         cursor.advance(at(4, 7), Some(Boundary::Gained { number: 1 }));

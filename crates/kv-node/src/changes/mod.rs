@@ -55,18 +55,18 @@ const PAUSE: Duration = Duration::from_millis(10);
 const GRACE: Duration = Duration::from_millis(200);
 const SILENT_TIME: Duration = Duration::from_secs(3);
 
-const ADVICE: &str = "Take a new cursor with CHANGES $ and read the keys again, or begin with CHANGES *";
-
 /// Why a call fails. The texts begin with the code that a client gets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FeedError {
     /// No node has the next changes. The text says why.
-    #[error("HISTORYGONE {0}. {ADVICE}")]
+    #[error("HISTORYGONE {0}")]
     Gone(String),
-    #[error("WRONGCLUSTER the cursor is from another cluster, or from before a recovery. {ADVICE}")]
+    #[error("WRONGCLUSTER the cursor is from another cluster, or from before a recovery")]
     OtherCluster,
     #[error("TRYAGAIN only a node that is down may have the next changes: start it, or remove it")]
     AtDownNode,
+    #[error("TRYAGAIN each node serves its limit of first copies")]
+    Busy,
     /// The arguments are wrong, or the user lacks a right.
     #[error("{0}")]
     Invalid(String),
@@ -77,7 +77,7 @@ pub enum FeedError {
 impl FeedError {
     /// Whether the same call may succeed later.
     pub fn is_transient(&self) -> bool {
-        matches!(self, FeedError::AtDownNode)
+        matches!(self, FeedError::AtDownNode | FeedError::Busy)
             || matches!(self, FeedError::Refused(error) if error.is_transient())
     }
 }
@@ -90,7 +90,7 @@ impl From<&str> for FeedError {
 
 /// What a step does while no shard has a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Patience {
+enum Haste {
     /// It needs the answers of all shards.
     Insists,
     /// It takes the answers that come soon.
@@ -188,7 +188,7 @@ impl ChangeFeed {
             answers.extend(others.into_iter().flatten().map(|(answer, _)| answer));
         }
         let next = |answer: &Answer| {
-            if let Answer::End(position, _) = answer { position.place.next } else { u64::MAX }
+            if let Answer::End(position, _) = answer { position.point.next } else { u64::MAX }
         };
         Ok(answers.into_iter().min_by_key(next).expect("there is an answer"))
     }
@@ -202,7 +202,7 @@ impl ChangeFeed {
         mut step: Step,
         selection: Selection<'_>,
         count: usize,
-        mut patience: Patience,
+        mut haste: Haste,
         mut deadline: Instant,
     ) -> Result<Step, FeedError> {
         let group = &self.source.group;
@@ -210,11 +210,11 @@ impl ChangeFeed {
         let is_raced = asked.len() > 1;
         if is_raced {
             deadline = deadline.min(time::now() + group.leader_timeout() * 2);
-            if let Patience::Waits(until) = &mut patience {
+            if let Haste::Waits(until) = &mut haste {
                 *until = (*until).min(time::now() + source::MAX_WAIT);
             }
         }
-        let until = if let Patience::Waits(until) = patience { Some(until) } else { None };
+        let until = if let Haste::Waits(until) = haste { Some(until) } else { None };
         let share = if until.is_some() { count } else { count.div_ceil(asked.len()) };
         let ask = |position: Position| {
             let query = Query {
@@ -230,7 +230,7 @@ impl ChangeFeed {
             };
             self.ask(position.shard, &Question::Changes(query), deadline)
         };
-        let mut answers = if is_raced { self.gather(&asked, patience, &ask) } else { vec![ask(asked[0])] };
+        let mut answers = if is_raced { self.gather(&asked, haste, &ask) } else { vec![ask(asked[0])] };
         // No shard always comes first, or the others might never be within the count.
         let first = random::below(answers.len().max(1));
         answers.rotate_left(first);
@@ -250,14 +250,14 @@ impl ChangeFeed {
     fn gather(
         &self,
         positions: &[Position],
-        patience: Patience,
+        haste: Haste,
         ask: &dyn Fn(Position) -> Answered,
     ) -> Vec<Answered> {
         let after_grace = || self.source.group.call_deadline(GRACE);
         let (sender, results) = channel::bounded(positions.len());
         let mut open = BTreeSet::from_iter(positions.iter().map(|position| position.shard));
         let mut answers = Vec::new();
-        let mut end = (patience == Patience::Hurries).then(after_grace);
+        let mut end = (haste == Haste::Hurries).then(after_grace);
         fiber_runtime::scope(|scope| {
             let sender = &sender;
             let begin = |it: &Position| {
@@ -283,8 +283,8 @@ impl ChangeFeed {
                 let mut is_early = false;
                 if let Ok((_, listing)) = &answer {
                     self.silent.lock(|all| all.remove(&shard));
-                    is_early = matches!(patience, Patience::Waits(until) if time::now() < until);
-                    if patience != Patience::Insists || !listing.is_empty() {
+                    is_early = matches!(haste, Haste::Waits(until) if time::now() < until);
+                    if haste != Haste::Insists || !listing.is_empty() {
                         end.get_or_insert_with(after_grace);
                     }
                 }
@@ -311,9 +311,11 @@ impl ChangeFeed {
             let others = std::iter::once_with(|| self.addresses(shard).0).flatten();
             let mut is_gone = false;
             let mut may_pass = false;
+            let mut is_busy = false;
             for answer in here.into_iter().chain(others.map(|address| self.call(&address, question))) {
                 match answer {
                     Some((Answer::Gone, _)) => is_gone = true,
+                    Some((Answer::Busy, _)) => is_busy = true,
                     Some((Answer::Lost(reason), _)) => return gone(&reason),
                     Some((Answer::Repaired, _)) => return gone("a shard was repaired"),
                     Some((Answer::OtherCluster, _)) => return Err(FeedError::OtherCluster),
@@ -322,14 +324,16 @@ impl ChangeFeed {
                 }
             }
             let is_late = time::now() >= deadline || group.is_stopping();
-            if is_gone && !may_pass {
+            if is_busy {
+                return Err(FeedError::Busy);
+            } else if is_gone && !may_pass {
                 let oldest = group.clock_ms().saturating_sub(self.readers.retention.as_millis() as u64);
                 return match position {
-                    None => gone("the changes of that time are not kept"),
-                    Some(Position { copy: 1.., .. }) => {
-                        gone("the node of the first copy has stopped, or was not asked for a minute")
-                    }
-                    Some(it) if it.place.time > oldest && self.addresses(shard).1 => {
+                    None => gone("the changes of that time are too old, or from before the first reader"),
+                    Some(Position { copy: 1.., .. }) => gone(
+                        "the first copy has ended: its node has stopped, it had no call for a minute, or this is not its last cursor",
+                    ),
+                    Some(it) if it.point.time > oldest && self.addresses(shard).1 => {
                         Err(FeedError::AtDownNode)
                     }
                     Some(_) => gone("the changes after this cursor are no longer kept"),
@@ -338,7 +342,9 @@ impl ChangeFeed {
             let is_removed = |map: &Map| !map.shards.contains_key(&shard) && shard <= map.last_id;
             match routes {
                 Some(routes) if is_removed(&routes.map) && (is_late || !may_pass) => {
-                    return gone("the shard with the next changes was removed, and its nodes do not answer");
+                    return gone(
+                        "the shard with the next changes was removed, and its nodes do not answer. If they start again, the cursor is served",
+                    );
                 }
                 _ if is_late && !group.knows_shard() => return Err(refused(Refusal::Starting)),
                 None if is_late && shard != FIRST_SHARD && group.is_caught_up() => {

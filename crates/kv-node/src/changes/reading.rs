@@ -16,8 +16,8 @@ use kv_store::keyspace::feed::{Happening, KeyChange, Listing, Selection};
 use kv_store::redis::{NO_SUCH_DATABASE, parse_integer};
 
 use super::cursor::Cursor;
-use super::source::Start;
-use super::{ChangeFeed, FeedError, Patience, Step};
+use super::source::{CLOCK_MARGIN_MS, Start};
+use super::{ChangeFeed, FeedError, Haste, Step};
 
 /// The changes in a reply, unless the client says otherwise.
 const DEFAULT_COUNT: usize = 1000;
@@ -39,7 +39,7 @@ pub struct Reading<'a> {
     /// `BLOCK`; zero waits for ever.
     pub block: Option<Duration>,
     /// `LAG`
-    pub tells_lag: bool,
+    pub shows_lag: bool,
     /// It passes no change that `changes` lacks, even if the fiber is cancelled.
     pub cursor: Cursor,
     pub changes: Listing,
@@ -49,7 +49,7 @@ pub struct Reading<'a> {
 
 impl<'a> Reading<'a> {
     /// Reads the arguments of `CHANGES`, and returns what is there without a wait. `timeout` is
-    /// that of a request.
+    /// the limit of a request.
     ///
     /// # Errors
     /// Why the call fails.
@@ -67,20 +67,24 @@ impl<'a> Reading<'a> {
             count: DEFAULT_COUNT,
             selection: Selection::default(),
             block: None,
-            tells_lag: false,
+            shows_lag: false,
             cursor: Cursor::new(Vec::new()),
             changes: Listing::default(),
             behind: BTreeSet::new(),
         };
         reading.take_options(options)?;
-        let time = |text| parse_integer(text).and_then(|time| u64::try_from(time).ok());
+        let latest = feed.source.group.clock_ms() + CLOCK_MARGIN_MS;
+        let time = |text| u64::try_from(parse_integer(text)?).ok().filter(|time| *time <= latest);
         let (start, given) = match *first {
             b"$" => (None, None),
             b"-" => (Some(Start::Oldest), None),
             b"*" => (Some(Start::Copy), None),
-            [b'@', text @ ..] => {
-                (Some(Start::Time(time(text).ok_or("ERR a time is @ and milliseconds since 1970")?)), None)
-            }
+            [b'@', text @ ..] => (
+                Some(Start::Time(
+                    time(text).ok_or("ERR a time is @ and milliseconds since 1970, and not in the future")?,
+                )),
+                None,
+            ),
             text => (None, Some(Cursor::parse(text).ok_or(BAD_CURSOR)?)),
         };
         if reading.selection.database.is_some_and(|database| !sight.lists(database)) {
@@ -95,9 +99,9 @@ impl<'a> Reading<'a> {
         reading.cursor = given.map_or_else(|| feed.first_cursor(start, deadline), Ok)?;
         reading.behind = reading.cursor.read_shards().collect();
         // A wait goes on where the first step has ended.
-        let patience = if reading.block.is_some() { Patience::Hurries } else { Patience::Insists };
+        let haste = if reading.block.is_some() { Haste::Hurries } else { Haste::Insists };
         loop {
-            reading.step(sight, patience)?;
+            reading.step(sight, haste)?;
             let is_over = reading.block.is_some() || reading.behind.is_empty() || time::now() >= deadline;
             if is_over || !reading.changes.is_empty() {
                 return Ok(reading);
@@ -122,7 +126,7 @@ impl<'a> Reading<'a> {
                     self.selection.database = Some(database.ok_or(NO_SUCH_DATABASE)?);
                 }
                 b"values" => self.selection.values = true,
-                b"lag" => self.tells_lag = true,
+                b"lag" => self.shows_lag = true,
                 _ => return Err("ERR syntax error"),
             }
         }
@@ -147,7 +151,7 @@ impl<'a> Reading<'a> {
         let logged = source.group.replica.get().map_or(0, |replica| replica.log_position());
         loop {
             let until = end.into_iter().fold(time::now() + period / 2, Instant::min);
-            let hidden = self.step(sight, Patience::Waits(until))?;
+            let hidden = self.step(sight, Haste::Waits(until))?;
             let now = time::now();
             let must_report = self.cursor != first && (now >= report_at || source.has_logged_much(logged));
             if must_report || !self.changes.is_empty() || end.is_some_and(|end| now >= end) {
@@ -160,12 +164,12 @@ impl<'a> Reading<'a> {
     }
 
     /// Takes one step. Returns the number of changes that the user may not see.
-    fn step(&mut self, sight: &Sight<'_>, patience: Patience) -> Result<usize, FeedError> {
+    fn step(&mut self, sight: &Sight<'_>, haste: Haste) -> Result<usize, FeedError> {
         let before =
             Step { changes: Listing::default(), cursor: self.cursor.clone(), behind: self.behind.clone() };
         let deadline = time::now() + self.timeout;
         let Step { changes, cursor, behind } =
-            self.feed.step(before, self.selection, self.count, patience, deadline)?;
+            self.feed.step(before, self.selection, self.count, haste, deadline)?;
         let count = changes.len();
         self.changes = visible(changes, self.selection, sight)?;
         self.cursor = cursor;
@@ -188,7 +192,7 @@ impl<'a> Reading<'a> {
         let now = self.feed.source.group.clock_ms();
         let mut lag = 0;
         for position in self.cursor.positions.iter().filter(|it| self.behind.contains(&it.shard)) {
-            match (position.copy, position.place.time) {
+            match (position.copy, position.point.time) {
                 (1.., _) => return -1,
                 (0, 0) => lag = lag.max(1),
                 (0, time) => lag = lag.max(now.saturating_sub(time).max(1)),
@@ -241,7 +245,8 @@ fn visible(changes: Listing, selection: Selection<'_>, sight: &Sight<'_>) -> Res
             };
             if !can_follow {
                 return Err(FeedError::Gone(
-                    "a key has got a large value that the log does not have for this reader".into(),
+                    "the log cannot describe the next change to this reader: see the manual of CHANGES"
+                        .into(),
                 ));
             }
         }

@@ -5,7 +5,7 @@ use kv_protocol::slots::SlotEpoch;
 use kv_store::keyspace::feed::{EntryReader, Listing, Selection};
 use raft_core::core::{Entry, EntryKind, Index};
 
-use crate::group::{Group, Place};
+use crate::group::{Group, LogPoint};
 
 /// A listing ends with the revision in which it reaches these bytes.
 pub(super) const LISTING_BYTES: usize = 256 << 10;
@@ -33,29 +33,29 @@ impl<T: ToString> From<T> for Missing {
 #[derive(Default)]
 pub(super) struct Scanned {
     pub(super) listing: Listing,
-    pub(super) reached: Place,
+    pub(super) reached: LogPoint,
     pub(super) has_more: bool,
     /// The next entry changes the slots of the shard: to these, with the place after it.
-    pub(super) epoch: Option<(SlotEpoch, Place)>,
+    pub(super) epoch: Option<(SlotEpoch, LogPoint)>,
     pub(super) commands: usize,
 }
 
-/// Checks that this node's log has the history that `place` names.
-pub(super) fn check(group: &Group, place: Place) -> Result<(), Missing> {
+/// Checks that this node's log has the history that `point` names.
+pub(super) fn check(group: &Group, point: LogPoint) -> Result<(), Missing> {
     const OTHER: Missing = Missing::Everywhere("the cluster has lost writes that this cursor has passed");
-    if place.next > group.replica().applied_index() + 1 {
+    if point.next > group.replica().applied_index() + 1 {
         return Err(OTHER);
-    } else if place.name == 0 {
+    } else if point.name == 0 {
         return Ok(());
     }
-    let entries = group.entries_from(place.next - 1)?.ok_or(Missing::Here)?;
-    if entries.first().is_some_and(|entry| Place::after(entry) == place) { Ok(()) } else { Err(OTHER) }
+    let entries = group.entries_from(point.next - 1)?.ok_or(Missing::Here)?;
+    if entries.first().is_some_and(|entry| LogPoint::after(entry) == point) { Ok(()) } else { Err(OTHER) }
 }
 
 /// Returns the changes from a place on, up to the revision that reaches `count`.
 pub(super) fn scan(
     group: &Group,
-    from: Place,
+    from: LogPoint,
     selection: Selection<'_>,
     count: usize,
 ) -> Result<Scanned, Missing> {
@@ -87,13 +87,13 @@ pub(super) fn scan(
                     scanned.commands += 1;
                     continue;
                 }
-                Ok(Some(epoch)) => scanned.epoch = Some((epoch, Place::after(entry))),
+                Ok(Some(epoch)) => scanned.epoch = Some((epoch, LogPoint::after(entry))),
                 Err(reason) => missing = Some(Missing::Everywhere(reason)),
             }
             scanned.has_more = true;
             break;
         }
-        scanned.reached = last.map_or(scanned.reached, Place::after);
+        scanned.reached = last.map_or(scanned.reached, LogPoint::after);
         next += entries.len() as u64;
     }
     scanned.has_more |= missing.is_some();

@@ -15,7 +15,7 @@ use kv_store::keyspace::feed::{Happening, Selection};
 use rustc_hash::FxHashMap;
 
 use super::scan::scan;
-use crate::group::{Group, Place};
+use crate::group::{Group, LogPoint};
 
 /// Longer runs are cut, which bounds the lookups for a byte of a key.
 const MAX_RUN_BYTES: usize = 63;
@@ -32,7 +32,7 @@ pub(super) struct Sieve(Mutex<Option<Sifting>>);
 /// The state while the fiber runs.
 struct Sifting {
     /// The entries before it are examined.
-    passed: Place,
+    passed: LogPoint,
     /// A bell rings once.
     bells: FxHashMap<Vec<u8>, Vec<Weak<Bell>>>,
     /// For each first byte, bit `n` is set if a run may have `n` bytes.
@@ -42,7 +42,7 @@ struct Sifting {
 #[derive(Default)]
 struct Bell {
     /// Once it has rung: a place before which none of its keys has changed.
-    rung_at: Spin<Option<Place>>,
+    rung_at: Spin<Option<LogPoint>>,
     notify: Notify,
 }
 
@@ -52,9 +52,9 @@ impl Sieve {
     pub(super) fn wait(
         self: &Arc<Sieve>,
         group: &Arc<Group>,
-        (run, from): (&[u8], Place),
+        (run, from): (&[u8], LogPoint),
         until: impl Fn() -> Option<Instant>,
-    ) -> (Place, bool) {
+    ) -> (LogPoint, bool) {
         let run = &run[..run.len().min(MAX_RUN_BYTES)];
         let bell = Arc::<Bell>::default();
         {
@@ -77,9 +77,9 @@ impl Sieve {
         }
         // No bell rings while the lock is held.
         let state = self.0.lock();
-        let rung_at = bell.rung_at.lock(|place| *place);
+        let rung_at = bell.rung_at.lock(|point| *point);
         let passed = rung_at.or(state.as_ref().map(|sifting| sifting.passed));
-        (passed.filter(|place| place.next > from.next).unwrap_or(from), rung_at.is_some())
+        (passed.filter(|point| point.next > from.next).unwrap_or(from), rung_at.is_some())
     }
 
     /// Examines the new entries until no reader waits.
@@ -143,9 +143,9 @@ impl Sifting {
     }
 }
 
-fn ring(bells: Vec<Weak<Bell>>, passed: Place) {
+fn ring(bells: Vec<Weak<Bell>>, passed: LogPoint) {
     for bell in bells.iter().filter_map(Weak::upgrade) {
-        bell.rung_at.lock(|place| *place = Some(passed));
+        bell.rung_at.lock(|point| *point = Some(passed));
         bell.notify.notify_one();
     }
 }

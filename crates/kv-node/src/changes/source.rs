@@ -19,7 +19,7 @@ use super::cursor::{Boundary, Position};
 use super::scan::{self, Missing, Scanned};
 use super::sieve::{self, Sieve};
 use crate::forward::barrier::ReadBarrier;
-use crate::group::{Group, Place};
+use crate::group::{Group, LogPoint};
 
 /// The longest wait for another node's reader. The next question shows whether this node still has
 /// a leader.
@@ -30,8 +30,8 @@ pub(super) const MAX_WAIT: Duration = Duration::from_secs(3);
 const FRUITLESS_LOOK: Duration = Duration::from_micros(200);
 const FRUITLESS_COMMAND: Duration = Duration::from_nanos(500);
 
-/// How far the clock of the shard that has seen the first reader may be ahead of this one.
-const CLOCK_MARGIN_MS: u64 = 60_000;
+/// How far the clock of another shard, or that of a client, may be ahead of this one.
+pub(super) const CLOCK_MARGIN_MS: u64 = 60_000;
 
 /// Where a reader begins, unless that is now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +86,8 @@ pub(super) enum Answer {
     Gone,
     /// No node has them. The text says why.
     Lost(String),
+    /// This node serves its limit of first copies.
+    Busy,
     /// The changes of some slots cannot be found.
     Repaired,
     OtherCluster,
@@ -156,7 +158,7 @@ impl ChangeSource {
     }
 
     /// Pins the state, and returns the place from which on its log has details.
-    fn end(&self, is_long: bool, deadline: Instant) -> Result<(Pin, Place), Missing> {
+    fn end(&self, is_long: bool, deadline: Instant) -> Result<(Pin, LogPoint), Missing> {
         let group = &self.group;
         while group.adds_details(group.clock_ms()) && time::now() < deadline {
             let view = group.keys()?;
@@ -165,7 +167,7 @@ impl ChangeSource {
                 time::sleep(sieve::PAUSE);
             }
             match group.command_before(pin.revision() + 1)? {
-                Some(last) if scan::is_since(&last, 0) => return Ok((pin, Place::after(&last))),
+                Some(last) if scan::is_since(&last, 0) => return Ok((pin, LogPoint::after(&last))),
                 // Entries without details may still be on their way. Only the leader can pass them.
                 _ => group.log_time(1, deadline)?,
             }
@@ -180,43 +182,46 @@ impl ChangeSource {
         let epoch = SlotEpoch::of(pin.revision(), own.as_deref());
         // The shards agree about their slots only since each has last changed its own.
         let steady = own.map_or(0, |own| own.changed_at) + 1;
-        let before = |index| group.command_before(index).map(|entry| entry.as_ref().map(Place::after));
+        let before = |index| group.command_before(index).map(|entry| entry.as_ref().map(LogPoint::after));
         let mut copy = 0;
-        let place = match start {
-            _ if epoch.slots.is_empty() => Place { next: Position::WITHOUT_SLOTS, ..Place::default() },
+        let point = match start {
+            _ if epoch.slots.is_empty() => LogPoint { next: Position::WITHOUT_SLOTS, ..LogPoint::default() },
             None => end,
             Some(Start::Copy) => {
                 let first = self.copies.begin(group, FirstCopy::new(pin, epoch.slots.clone()));
-                copy = first.ok_or("the node serves too many first copies")?;
+                let Some(first) = first else { return Ok(Answer::Busy) };
+                copy = first;
                 end
             }
             Some(Start::Oldest) => {
-                let since = group.readers_mark(READERS_SINCE_SETTING).saturating_sub(CLOCK_MARGIN_MS);
+                let margin = if epoch.shard == FIRST_SHARD { 0 } else { CLOCK_MARGIN_MS };
+                let since = group.readers_mark(READERS_SINCE_SETTING).saturating_sub(margin);
                 let next = scan::search(group, since, end.next)?.max(steady);
-                before(next)?.unwrap_or(Place { next, ..Place::default() })
+                before(next)?.unwrap_or(LogPoint { next, ..LogPoint::default() })
             }
             Some(Start::Time(time)) => match scan::search(group, time, end.next)? {
                 next if next < steady => return Err(Missing::Everywhere("slots have moved since that time")),
-                next => before(next)?.filter(|place| (1..time).contains(&place.time)).ok_or(Missing::Here)?,
+                next => before(next)?.filter(|point| (1..time).contains(&point.time)).ok_or(Missing::Here)?,
             },
         };
         let cluster = group.replica().cluster();
-        Ok(Answer::End(Position { shard: epoch.shard, cluster, place, gained: epoch.gained, copy }, epoch))
+        Ok(Answer::End(Position { shard: epoch.shard, cluster, point, gained: epoch.gained, copy }, epoch))
     }
 
     fn changes(&self, query: &Query, mut position: Position) -> Result<(Answer, Listing), Missing> {
         if position.copy != 0 {
             let page = self.copies.page(position.copy, query.selection(), query.count);
             let (listing, copy) = page.ok_or(Missing::Here)?;
-            self.barrier.await_leader(position.place.next - 1)?;
+            self.barrier.await_leader(position.point.next - 1)?;
+            let has_more = copy != 0 || position.point.next <= self.group.replica().applied_index();
             return Ok((
-                Answer::Changes { reached: Position { copy, ..position }, boundary: None, has_more: true },
+                Answer::Changes { reached: Position { copy, ..position }, boundary: None, has_more },
                 listing,
             ));
         }
-        if position.place.next == Position::FIRST_GAIN {
+        if position.point.next == Position::FIRST_GAIN {
             let own = self.group.store.routes().ok_or("the node has no state yet")?.own.clone();
-            position.place.next = match own.beginnings.iter().find(|(number, _)| *number > position.gained) {
+            position.point.next = match own.beginnings.iter().find(|(number, _)| *number > position.gained) {
                 Some((_, index)) => *index,
                 None if own.gained > position.gained => {
                     return Err(Missing::Everywhere("slots have moved without a reader"));
@@ -224,13 +229,13 @@ impl ChangeSource {
                 None => return Err("the node has not applied the move".into()),
             };
         }
-        scan::check(&self.group, position.place)?;
+        scan::check(&self.group, position.point)?;
         let (Scanned { listing, reached, has_more, .. }, boundary) = self.await_changes(query, position)?;
         if !listing.is_empty() {
             self.barrier.await_leader(reached.next - 1)?;
         }
         Ok((
-            Answer::Changes { reached: Position { place: reached, ..position }, boundary, has_more },
+            Answer::Changes { reached: Position { point: reached, ..position }, boundary, has_more },
             listing,
         ))
     }
@@ -252,7 +257,7 @@ impl ChangeSource {
         };
         let mut runs = query.pattern.as_deref().map(literals).unwrap_or_default();
         runs.sort_by_key(|run| std::cmp::Reverse(run.len()));
-        let mut from = position.place;
+        let mut from = position.point;
         let mut misses = 0;
         loop {
             let (mut scanned, boundary) = self.read(query, position.shard, from)?;
@@ -286,7 +291,7 @@ impl ChangeSource {
         &self,
         query: &Query,
         shard: ShardId,
-        from: Place,
+        from: LogPoint,
     ) -> Result<(Scanned, Option<Boundary>), Missing> {
         let mut scanned = scan::scan(&self.group, from, query.selection(), query.count)?;
         let Some((epoch, after)) = scanned.epoch.take() else { return Ok((scanned, None)) };

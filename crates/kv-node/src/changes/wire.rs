@@ -35,7 +35,7 @@ pub struct Progress {
 /// Calls [`FOLLOW`]. `None` if the answer cannot be read.
 ///
 /// # Errors
-/// Those of the call. The code `Application` says that it must not be repeated.
+/// The call has failed. The code `Application` says that it must not be repeated.
 pub fn follow(
     caller: &impl Caller,
     words: &[Vec<u8>],
@@ -68,7 +68,7 @@ fn call_in_parts(caller: &impl Caller, opening: Request, question: Bytes) -> Res
 /// Takes one question, and sends its answer in parts.
 ///
 /// # Errors
-/// That of `answer`, or of the stream.
+/// `answer` or the stream has failed.
 pub fn answer_in_parts(
     mut incoming: Incoming,
     outgoing: &Outgoing,

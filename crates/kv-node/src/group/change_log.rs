@@ -41,7 +41,7 @@ const CHECKED_BYTES: usize = 256;
 /// It names its history. A log that was cut by a forced election, or set back with its disk, may
 /// have the same index and term again, but not with the same millisecond and the same command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct LogPoint {
     /// The next entry to read.
     pub(crate) next: Index,
     /// The time of the entry before it, and that entry's term with its checksum. 0 if not known.
@@ -51,11 +51,11 @@ pub(crate) struct Place {
     pub(crate) name: u64,
 }
 
-impl Place {
-    pub(crate) fn after(entry: &Entry) -> Place {
+impl LogPoint {
+    pub(crate) fn after(entry: &Entry) -> LogPoint {
         let time = effect::read_entry(&entry.data).ok().flatten().and_then(|(time, _)| time);
         let checksum = crc32c::crc32c(&entry.data[..entry.data.len().min(CHECKED_BYTES)]);
-        Place {
+        LogPoint {
             next: entry.id.index + 1,
             time: time.unwrap_or(0),
             name: entry.id.term << 32 | u64::from(checksum),
@@ -205,32 +205,31 @@ impl Group {
 
     /// Removes the history that is older than `retention` or beyond `limit_bytes`, and all of it
     /// when the readers have left.
-    pub fn trim_history(&self, retention: Duration, mut limit_bytes: u64) {
+    pub fn trim_history(&self, retention: Duration, limit_bytes: u64) {
         self.change_log.free_if_idle();
         let mut history = self.replica().history();
+        let bytes_before = history.bytes;
         // The time of the log, because the date of this node may be wrong.
         let now = self.store.summary().time;
         let has_readers = self.readers_mark(READERS_SETTING) > now;
         // Until then the marks may be old.
         let is_current = self.is_caught_up() && self.store.keys().is_some();
-        if is_current && !has_readers {
-            limit_bytes = 0;
-        }
+        let needed = if is_current && !has_readers { Index::MAX } else { 0 };
         // The time of the log stands still while the store follows a source.
         let knows_age = is_current && has_readers && !self.store.view().has_source();
         let is_old =
             |end: &Index| self.time_at(1, *end).is_some_and(|it| it + (retention.as_millis() as u64) < now);
-        for _ in 0..MAX_OUTDATED {
+        for _ in (0..MAX_OUTDATED).take_while(|_| has_readers || bytes_before > 0) {
             let outdated = history.oldest_file_end.filter(|end| knows_age && is_old(end));
-            if outdated.is_none() && history.bytes <= limit_bytes {
+            offload(|| self.replica().trim_history(outdated.map_or(needed, |end| end + 1), limit_bytes));
+            history = self.replica().history();
+            if outdated.is_none() {
                 break;
             }
-            offload(|| self.replica().trim_history(outdated.map_or(0, |end| end + 1), limit_bytes));
-            history = self.replica().history();
         }
-        let oldest_ms = knows_age.then(|| self.time_at(0, history.first)).flatten();
+        let oldest_ms = has_readers.then(|| self.time_at(0, history.first)).flatten();
         let oldest_ms = oldest_ms.map_or(0, |time| time.max(self.readers_mark(READERS_SINCE_SETTING)));
-        let retained = Retained { bytes: history.bytes.min(limit_bytes), limit_bytes, oldest_ms };
+        let retained = Retained { bytes: history.bytes, limit_bytes, oldest_ms };
         self.change_log.retained.lock(|own| *own = retained);
     }
 
@@ -242,7 +241,7 @@ impl Group {
         }
         let time_of = |entries: Entries| {
             let command = entries.iter().find(|entry| entry.kind == EntryKind::Command).cloned();
-            command.or_else(|| self.command_before(index).ok()?).map(|entry| Place::after(&entry).time)
+            command.or_else(|| self.command_before(index).ok()?).map(|entry| LogPoint::after(&entry).time)
         };
         // A damaged file counts as old.
         let time = self.entries_from(index).ok()?.and_then(time_of).unwrap_or(0);

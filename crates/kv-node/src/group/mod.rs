@@ -87,7 +87,7 @@ use job::Job;
 use load::Load;
 use operation::BackgroundTask;
 
-pub(crate) use change_log::Place;
+pub(crate) use change_log::LogPoint;
 pub use expiry::PERIOD as EXPIRY_PERIOD;
 pub use memory::MemoryLimit;
 pub use operation::{Answer, Answers};

@@ -83,7 +83,7 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Returns the next cursor, and the changes of keys after `cursor` in all databases that the user may list, and all shards. `$` begins now, `-` at the oldest change, `@MILLISECONDS` at a time, and `*` with a copy of all keys."),
 
         container("hotkeys").doc("Finds the keys with the most requests or bytes.")
-            .differs("Covers the Redis clients of all nodes that answer. The CPU time of a key is estimated from its share of the requests."),
+            .differs("Covers the Redis clients of all nodes that answer. The CPU time of a key is the time for which its commands have run."),
         hot_keys("hotkeys|start [METRICS count metric...] [COUNT count] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot...]", HotKeys::Start)
             .doc("Begins to count. METRICS is required, with CPU, NET or both."),
         hot_keys("hotkeys|stop", HotKeys::Stop).doc("Ends the counting, and keeps the result."),

@@ -102,7 +102,7 @@ impl Client {
 
     /// Returns the next value. After a timeout, all that the node has sent is read.
     pub(crate) fn receive(&mut self, timeout: Duration) -> Result<Value, Silence> {
-        let deadline = time::now() + timeout;
+        let mut deadline = time::now() + timeout;
         loop {
             let mut rest = &self.input[..];
             if let Some(value) = Value::parse(&mut rest) {
@@ -112,6 +112,8 @@ impl Client {
                 if !std::mem::take(&mut self.is_logging_in) {
                     return Ok(value);
                 } else if value.error_code().is_none() {
+                    // The login is a request with a deadline of its own.
+                    deadline = time::now() + timeout;
                     continue;
                 }
                 assert!(value.is_unavailable(), "{self} has a right password, and gets {value:?}");

@@ -71,7 +71,7 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// Removes the files of the history whose entries are all before `first`, and the oldest ones
-    /// beyond `max_bytes`. Blocks the thread.
+    /// beyond `max_bytes`. That limit holds until the next call. Blocks the thread.
     pub fn trim_history(&self, first: Index, max_bytes: u64) {
         self.opened.get().inspect(|opened| opened.files.trim_history(first, max_bytes));
     }

@@ -151,7 +151,7 @@ pub trait StateMachine: Send + 'static {
     /// Whether the log's files stay on disk after a snapshot has covered them, also through
     /// restarts. [`Replica::history_after`](super::Replica::history_after) reads them. They stay
     /// until [`Replica::trim_history`](super::Replica::trim_history) removes them, or the log finds
-    /// the disk full. Called after each batch.
+    /// the disk full. Called at the start, and after each batch.
     fn wants_history(&self) -> bool {
         false
     }

@@ -101,6 +101,7 @@ pub(super) fn open<S: StateMachine, D: Disk>(
     if let Some(meta) = &recovered.snapshot {
         // A crash may have come before the log that the snapshot covers was removed, and a full
         // disk needs the room.
+        wal.reader().keep_history(machine.wants_history());
         wal.compact(meta)?;
     }
     Ok(Storage { wal, recovered, evicted, store: Arc::new(store), durable, members, snapshot_bytes })

@@ -45,6 +45,8 @@ struct KeptFile {
 pub(super) struct KeptFiles {
     files: VecDeque<KeptFile>,
     bytes: u64,
+    /// The limit of the last trim. It also holds for files that are added later.
+    pub(super) max_bytes: Option<u64>,
 }
 
 impl KeptFiles {
@@ -60,7 +62,7 @@ impl KeptFiles {
             (own == store).then_some(KeptFile { entries: first..=last, path, bytes, spans: None })
         };
         let files: VecDeque<_> = disk.list(dir).unwrap_or_default().into_iter().filter_map(parse).collect();
-        KeptFiles { bytes: files.iter().map(|file| file.bytes).sum(), files }
+        KeptFiles { bytes: files.iter().map(|file| file.bytes).sum(), files, max_bytes: None }
     }
 
     /// Takes over the segment at `from`, whose entries are all committed. Returns whether it has.
@@ -98,6 +100,7 @@ impl<D: Disk> LogReader<D> {
     /// Removes the files whose entries are all before `first`, and the oldest ones beyond
     /// `max_bytes`. Blocks the thread.
     pub(crate) fn trim_history(&self, first: Index, max_bytes: u64) {
+        self.catalog.kept.lock().max_bytes = Some(max_bytes);
         let surplus = || {
             let mut kept = self.catalog.kept.lock();
             let is_too_much = kept.bytes > max_bytes || kept.files.len() > MAX_FILES;

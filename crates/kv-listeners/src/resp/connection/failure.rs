@@ -55,9 +55,7 @@ impl ClientConnection<'_> {
     #[cold]
     pub(super) fn count_wait_since(&mut self, since: Instant) {
         self.read_rest(Duration::ZERO);
-        if self.has_input() {
-            drop(self.session.pipeline.deadline_from(since, &self.server.timeouts));
-        }
+        self.waits_since = self.has_input().then_some(since);
     }
 
     /// Notes the answer to a program: its error, if it has one.

@@ -51,6 +51,9 @@ impl ClientConnection<'_> {
 
     #[cold]
     fn follow_own_user(&mut self) -> Result<(), Disconnected> {
+        if let Some(since) = self.waits_since.take() {
+            drop(self.session.pipeline.deadline_from(since, &self.server.timeouts));
+        }
         // Before the users are read, because the node may catch up in between.
         self.knew_users = self.server.access.knew_users();
         self.server.revoker.enforce();

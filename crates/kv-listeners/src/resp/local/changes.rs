@@ -30,7 +30,7 @@ pub(in crate::resp) fn begin<'a>(
 }
 
 pub(in crate::resp) fn reply(reading: &Reading<'_>, out: &mut Output, version: Version) {
-    out.array(2 + usize::from(reading.tells_lag));
+    out.array(2 + usize::from(reading.shows_lag));
     out.bulk(reading.cursor.to_string().as_bytes());
     out.array(reading.changes.len());
     let values = reading.selection.values;
@@ -49,7 +49,7 @@ pub(in crate::resp) fn reply(reading: &Reading<'_>, out: &mut Output, version: V
             None => {}
         }
     }
-    if reading.tells_lag {
+    if reading.shows_lag {
         out.integer(reading.lag_ms());
     }
 }
@@ -62,11 +62,14 @@ pub(super) fn execute(context: &mut Context<'_>, words: Arguments<'_>) {
     }
 }
 
+const ADVICE: &str = "Take a new cursor with CHANGES $ and read the keys again, or begin with CHANGES *";
+
 impl From<FeedError> for ErrorLine {
     fn from(error: FeedError) -> ErrorLine {
         match error {
             FeedError::Refused(error) => error.into(),
             error if error.is_transient() => ErrorLine::Transient(error.to_string().into()),
+            FeedError::Gone(_) | FeedError::OtherCluster => format!("{error}. {ADVICE}").into(),
             error => error.to_string().into(),
         }
     }

@@ -168,10 +168,13 @@ impl Commands {
         }
         // The commands for the entries of a stream also update its facts.
         let mut has_entries = length.is_some();
-        let mut facts = None;
+        let (mut facts, mut added) = (None, None);
         for edit in Edit::joined(edits) {
-            if let (Kind::Stream, Edit::Put { field, .. } | Edit::Delete { field }) = (kind, &edit) {
-                has_entries |= matches!(Subject::of(field), Some(Subject::Entry(_)));
+            if let (Kind::Stream, Edit::Put { field, .. } | Edit::Delete { field }) = (kind, &edit)
+                && let Some(Subject::Entry(id)) = Subject::of(field)
+            {
+                has_entries = true;
+                added = added.max(matches!(edit, Edit::Put { .. }).then_some(id));
             }
             match (kind, edit) {
                 (Kind::Stream, Edit::Put { field, value }) if Facts::of((field, value)).is_some() => {
@@ -195,7 +198,9 @@ impl Commands {
         }
         if let Some(length) = length {
             self.put(&[b"XTRIM", key, b"MAXLEN", &text(length)]);
-        } else if let Some(facts) = facts.filter(|_| !has_entries) {
+        }
+        let is_ahead = |facts| Facts::of(facts).zip(added).is_some_and(|(facts, id)| facts.last > id);
+        if let Some(facts) = facts.filter(|facts| !has_entries || is_ahead(*facts)) {
             self.record(key, kind, facts, time);
         }
     }

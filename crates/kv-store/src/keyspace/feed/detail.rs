@@ -1,4 +1,4 @@
-//! `Detail`: what an entry tells readers of changes beside its effects. It is a part of the log, so
+//! `Detail`: what an entry shows readers of changes beside its effects. It is a part of the log, so
 //! each kind keeps its meaning for ever.
 
 use kv_protocol::command::codec::{put_bytes, put_varint, take_byte, take_bytes, take_varint};

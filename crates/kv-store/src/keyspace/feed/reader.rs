@@ -11,7 +11,7 @@ use super::commands::{Commands, UNKNOWN, text};
 use super::detail::Detail;
 use super::listing::{Happening, KeyChange, Listing, Selection};
 
-const NO_DETAILS: &str = "the cluster had no reader when the next changes were written";
+const NO_DETAILS: &str = "the cluster had no reader, or a node of 0.6.0, when the next changes were written";
 const TOO_MANY_DETAILS: &str = "one command has changed more keys than the log can name";
 
 /// The steps of a [`Matcher`] that one effect counts as.
@@ -22,7 +22,7 @@ pub struct EntryReader<'a> {
     selection: Selection<'a>,
     pub listing: Listing,
     matcher: Matcher,
-    /// Those of the open change.
+    /// The commands of the open change.
     commands: Commands,
 }
 
@@ -68,7 +68,7 @@ impl<'a> EntryReader<'a> {
             _ => Happening::Deleted,
         };
         let mut open = None;
-        for (place, effect) in effects.iter().enumerate() {
+        for (rank, effect) in effects.iter().enumerate() {
             self.matcher.count(EFFECT_STEPS);
             let mut change =
                 KeyChange { revision, database: 0, happening: Happening::Written, key: &[], commands: None };
@@ -100,7 +100,7 @@ impl<'a> EntryReader<'a> {
                 _ => continue,
             }
             if self.begin(&mut open, change) && self.selection.values {
-                self.repeat(change, effect, effects.get(place + 1), time.unwrap_or(0));
+                self.repeat(change, effect, effects.get(rank + 1), time.unwrap_or(0));
             }
         }
         self.end(&mut open);

@@ -83,11 +83,16 @@ impl WriteBatch<'_> {
         writer.details.bytes += writer.entry.len() - before;
     }
 
+    /// Half of the limit is for commands, and the rest for names.
+    fn has_room_for(&self, commands: &[u8]) -> bool {
+        let details = &self.role.writer().expect("only the executor makes entries").details;
+        details.bytes + commands.len() <= details.limit / 2
+    }
+
     /// Reports a change that no effect shows.
     fn report(&mut self, database: u8, key: &[u8], happening: Happening, commands: &[u8]) {
-        let details = &self.role.writer().expect("only the executor makes entries").details;
-        // Only the readers of this key's values lose their place.
-        let fits = details.bytes + commands.len() <= details.limit / 2 || commands.len() <= UNKNOWN.len();
+        // Only the readers of this key's values lose their cursor.
+        let fits = self.has_room_for(commands) || commands.len() <= UNKNOWN.len();
         self.detail(Detail::Change {
             database,
             key,
@@ -158,7 +163,10 @@ impl WriteBatch<'_> {
         if let Some(item) = self.get_from(database, key).filter(|item| item.value.len() <= bytes) {
             let mut commands = Commands::default();
             commands.value(key, &item, 0, usize::MAX);
-            self.report_as(database, key, Happening::Written, commands.as_bytes());
+            // Without room the effect stays, which most readers can follow.
+            if bytes == 0 || self.has_room_for(commands.as_bytes()) {
+                self.report_as(database, key, Happening::Written, commands.as_bytes());
+            }
         }
     }
 
@@ -207,8 +215,8 @@ impl WriteBatch<'_> {
         if !self.apply_plain(effect) {
             return;
         }
-        for (place, database) in emptied.into_iter().enumerate() {
-            let commands = if place == 0 { commands.as_bytes() } else { &[] };
+        for (rank, database) in emptied.into_iter().enumerate() {
+            let commands = if rank == 0 { commands.as_bytes() } else { &[] };
             self.report(database, slots.to_string().as_bytes(), Happening::Flushed, commands);
         }
         if is_swap {
@@ -286,7 +294,7 @@ impl WriteBatch<'_> {
     }
 
     /// Fills the entry with the removal of up to `most` expired keys, or of their expired fields.
-    /// Those of frozen slots stay: only the end of the move shows which shard reports them.
+    /// The keys of frozen slots stay: only the end of the move shows which shard reports them.
     /// An entry without details removes expired keys by itself.
     pub fn remove_expired(&mut self, mut most: usize) {
         if !self.is_detailed {

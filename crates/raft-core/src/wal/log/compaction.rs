@@ -45,7 +45,7 @@ impl<D: Disk> Wal<D> {
     pub(in crate::wal) fn give_up_trailing(&mut self) {
         let reader = self.reader();
         reader.keep_history(false);
-        reader.trim_history(Index::MAX, 0);
+        reader.trim_history(Index::MAX, u64::MAX);
         if self.snapshot.is_some() {
             self.cover(self.snapshot_index());
         }
@@ -107,7 +107,9 @@ impl<D: Disk> Wal<D> {
         let spans = self.catalog.spans.lock(|spans| spans.take_before(first));
         let keeps = self.catalog.keeps_history.load(Ordering::Relaxed);
         let is_kept = keeps && kept.add(&*self.disk, &path, bytes, spans);
+        let max_bytes = kept.max_bytes.filter(|_| is_kept);
         drop(kept);
+        max_bytes.inspect(|bytes| self.reader().trim_history(0, *bytes));
         match remains {
             _ if is_kept => {}
             Some(remains) => self.spares.retire(&*self.disk, Spare { path, bytes, remains })?,
