@@ -126,14 +126,12 @@ fn changes_stay_within_their_share_of_the_disk_and_stop_no_write() {
         let leader = cluster.leader(0);
         let mut client = leader.connect();
         let first = cursor(&mut client, "$");
-        for _ in 0..20 {
+        for _ in 0..50 {
             write(&mut client, "a", 50);
             time::sleep(Duration::from_millis(500));
         }
         assert!((CAPACITY / 10..=CAPACITY / 5).contains(&kept_bytes(&leader)), "{}", kept_bytes(&leader));
         assert_eq!(read(&leader, &first), Err("HISTORYGONE".to_owned()));
-        // These would fill the disk between two checks.
-        write(&mut client, "a", 2 * CAPACITY / 4000);
     });
 }
 

@@ -30,6 +30,11 @@ fn the_history_outlasts_a_crash_and_gives_way_from_its_oldest_file_on() {
     assert_eq!(found(&reader, 1..=60)[0].id.index, before.oldest_file_end.unwrap() + 1);
     reader.trim_history(0, 8192);
     assert!((1..=8192).contains(&reader.history().bytes));
+    // The limit holds for later files, without another call.
+    (61..=200).for_each(|index| wal.append(&[entries(1, index..=index, 100)]).unwrap());
+    reader.keep_history(true);
+    wal.compact(&meta(1, 199)).unwrap();
+    assert!((1..=8192).contains(&reader.history().bytes) && reader.history().first > 60);
     wal.give_up_trailing();
     assert!(disk.paths().iter().all(|path| path.extension().is_none_or(|kind| kind != "kept")));
 }
