@@ -12,9 +12,9 @@ use kv_node::changes::wire::{self, Progress};
 use kv_process::durable;
 use kv_protocol::command::resp;
 use kv_protocol::wire::is_refusal;
-use kv_store::keyspace::feed::{KeyChange, Listing};
 use kv_transfer::terminal::StopKeys;
 use kv_transfer::{moment, say};
+use kv_values::feed::{KeyChange, Listing};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{FileType, fstat};
 use rustix::io::ioctl_fionread;
@@ -134,8 +134,8 @@ impl Changes {
     }
 }
 
-/// Waits until the next program has read the output, if that is a pipe. Returns false if the program
-/// has ended before.
+/// Waits until the next program has read the output, if that is a pipe. Returns false if the
+/// program has ended before.
 fn await_empty_pipe() -> bool {
     let output = io::stdout();
     let is_pipe = fstat(&output).is_ok_and(|it| FileType::from_raw_mode(it.st_mode) == FileType::Fifo);

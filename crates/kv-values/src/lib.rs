@@ -1,5 +1,5 @@
 //! The values of `kvserver`: strings and collections in memory, the budget that they count against,
-//! and their form in RDB files. It has no socket, file, clock or thread.
+//! and their form in RDB files and in the feed of changes. It has no socket, file, clock or thread.
 //!
 //! **This crate is internal**, and any release may change it.
 #![forbid(unsafe_code)]
@@ -16,6 +16,8 @@ pub mod checksum;
 pub mod clock;
 pub mod contain;
 pub mod double;
+pub mod feed;
+pub mod float;
 pub mod gauge;
 pub mod rdb;
 pub mod tunable;

@@ -9,7 +9,8 @@ use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::time;
 use kv_process::runtime::in_background;
 use kv_protocol::command::random;
-use kv_store::keyspace::feed::{FirstCopy, Listing, Selection};
+use kv_store::keyspace::first_copy::FirstCopy;
+use kv_values::feed::{Listing, Selection};
 
 use super::scan::LISTING_BYTES;
 use crate::group::Group;

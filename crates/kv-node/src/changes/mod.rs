@@ -35,7 +35,7 @@ use kv_protocol::command::{Error, Origin, Refusal, random};
 use kv_protocol::slots::{FIRST_SHARD, Map, SHARD_BIT, ShardId, Slots};
 use kv_protocol::wire::Tagged;
 use kv_protocol::wire::programs::ORIGIN;
-use kv_store::keyspace::feed::{KeyChange, Listing, Selection};
+use kv_values::feed::{KeyChange, Listing, Selection};
 
 use cursor::{Cursor, Position};
 use readers::Readers;

@@ -12,8 +12,8 @@ use kv_protocol::command::since::DETAILS_SINCE;
 use kv_protocol::slots::ShardId;
 use kv_protocol::turn;
 use kv_store::acl::Sight;
-use kv_store::keyspace::feed::{Happening, KeyChange, Listing, Selection};
 use kv_store::redis::{NO_SUCH_DATABASE, parse_integer};
+use kv_values::feed::{Happening, KeyChange, Listing, Selection};
 
 use super::cursor::Cursor;
 use super::source::{CLOCK_MARGIN_MS, Start};

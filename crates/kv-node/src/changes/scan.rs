@@ -2,7 +2,7 @@
 
 use kv_protocol::command::effect;
 use kv_protocol::slots::SlotEpoch;
-use kv_store::keyspace::feed::{EntryReader, Listing, Selection};
+use kv_values::feed::{EntryReader, Listing, Selection};
 use raft_core::core::{Entry, EntryKind, Index};
 
 use crate::group::{Group, LogPoint};

@@ -11,7 +11,7 @@ use fiber_runtime::sync::{Mutex, Notify, Spin};
 use fiber_runtime::time;
 use kv_process::runtime::in_background;
 use kv_protocol::turn;
-use kv_store::keyspace::feed::{Happening, Selection};
+use kv_values::feed::{Happening, Selection};
 use rustc_hash::FxHashMap;
 
 use super::scan::scan;

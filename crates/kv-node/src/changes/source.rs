@@ -11,7 +11,8 @@ use kv_protocol::command::reserved::READERS_SINCE_SETTING;
 use kv_protocol::command::since::DETAILS_SINCE;
 use kv_protocol::slots::{FIRST_SHARD, ShardId, SlotEpoch};
 use kv_store::keyspace::Pin;
-use kv_store::keyspace::feed::{FirstCopy, Listing, Selection};
+use kv_store::keyspace::first_copy::FirstCopy;
+use kv_values::feed::{Listing, Selection};
 use serde::{Deserialize, Serialize};
 
 use super::copies::Copies;

@@ -1,4 +1,5 @@
-//! Questions about changes between nodes, and from `kvctl`. An answer is a line of JSON, and a listing.
+//! Questions about changes between nodes, and from `kvctl`. An answer is a line of JSON, and a
+//! listing.
 //!
 //! The values of one transaction may be longer than a frame, so they travel as a stream.
 
@@ -8,7 +9,7 @@ use bytes::Bytes;
 use fiber_rpc::service::{Incoming, Outgoing};
 use fiber_rpc::{CallContext, CallError, Caller, ClientStream, Code, MethodKind, Request, Service, Status};
 use kv_protocol::slots;
-use kv_store::keyspace::feed::Listing;
+use kv_values::feed::Listing;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -578,7 +578,7 @@ impl Changes {
         }
     }
 
-    /// Returns the first batch with changes from `revision` on, and the revision after the last one.
+    /// Returns the first batch with changes from `revision` on, and the revision after all.
     fn batch_from(&self, revision: u64) -> Result<(Option<Arc<ChangeChunk>>, u64), Compacted> {
         self.kept.lock(|kept| {
             if revision < kept.oldest {

@@ -106,7 +106,7 @@ pub(crate) mod store;
 
 mod defragmentation;
 pub mod dump;
-pub mod feed;
+pub mod first_copy;
 pub(crate) mod pending;
 mod subscriber_counts;
 pub mod usage;

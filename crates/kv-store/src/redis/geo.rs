@@ -4,10 +4,10 @@
 mod shape;
 
 use kv_protocol::decimal::fixed_point;
+use kv_values::float::Float;
 use kv_values::value::{Collection, Kind, record};
 
 use super::collections::{metered, replies, sorted, store};
-use super::float::Float;
 use super::number::{NOT_A_FLOAT, parse_double};
 use super::quicksort::sorted_as_source;
 use super::sorted_sets::{Addition, set};

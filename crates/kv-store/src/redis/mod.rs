@@ -41,7 +41,6 @@ pub(crate) mod bits;
 mod connection;
 mod evaluated;
 pub(crate) mod expiry;
-mod float;
 mod follow;
 pub(crate) mod functions;
 mod geo;

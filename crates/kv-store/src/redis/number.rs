@@ -1,8 +1,9 @@
 //! Numbers in words and values.
 
+use kv_values::float::{Float, Parsed};
+
 use std::borrow::Cow;
 
-use super::float::{Float, Parsed};
 use super::{ErrorReply, Reply};
 pub(super) use kv_values::double::with_text;
 pub use kv_values::value::parse_integer;

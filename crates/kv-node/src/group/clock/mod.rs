@@ -207,7 +207,7 @@ impl Group {
             // Readers of changes must learn of each key that is removed.
             let removes = !self.adds_details(time);
             let set_back = || {
-                // The log refuses the executor's entries after these, which may have the former time.
+                // The log refuses the executor's later entries, which may have the former time.
                 let entries = vec![program::set_back(time, removes); if removes { SET_BACKS } else { 1 }];
                 self.replica().propose(entries, deadline).is_ok()
             };

@@ -1,8 +1,9 @@
 //! While a cluster has readers of changes, the executor adds [`Detail`]s to each entry.
 //!
-//! A detailed entry removes no expired key by itself: the leader [names](WriteBatch::remove_expired)
-//! each one. Around a move, the source names the keys that expire until
-//! [`Ownership::handover`], and the target the later ones. So a reader learns of each expiry once.
+//! A detailed entry removes no expired key by itself: the leader
+//! [names](WriteBatch::remove_expired) each one. Around a move, the source names the keys that
+//! expire until [`Ownership::handover`], and the target the later ones. So a reader learns of each
+//! expiry once.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +13,14 @@ use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::reserved::is_hidden;
 use kv_protocol::slots::{self, Ownership, Phase, SlotEpoch, Slots, slot};
+use kv_values::feed::Happening;
+use kv_values::feed::commands::{Commands, UNKNOWN, text};
+use kv_values::feed::detail::Detail;
 use kv_values::value::stream::Stream;
 use kv_values::value::{Collection, Value};
 
 use super::WriteBatch;
 use super::lookup::Source;
-use crate::keyspace::feed::Happening;
-use crate::keyspace::feed::commands::{Commands, UNKNOWN, text};
-use crate::keyspace::feed::detail::Detail;
 use crate::keyspace::item::Item;
 use crate::keyspace::summary::Summary;
 
@@ -162,7 +163,7 @@ impl WriteBatch<'_> {
     fn report_value(&mut self, database: u8, key: &[u8], bytes: usize) {
         if let Some(item) = self.get_from(database, key).filter(|item| item.value.len() <= bytes) {
             let mut commands = Commands::default();
-            commands.value(key, &item, 0, usize::MAX);
+            commands.value(key, (&item.value, item.deadline), 0, usize::MAX);
             // Without room the effect stays, which most readers can follow.
             if bytes == 0 || self.has_room_for(commands.as_bytes()) {
                 self.report_as(database, key, Happening::Written, commands.as_bytes());

@@ -7,9 +7,9 @@ use kv_protocol::command::glob::Matcher;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::reserved::is_hidden;
 use kv_protocol::slots::{Slots, slot};
+use kv_values::feed::commands::Commands;
+use kv_values::feed::{Happening, KeyChange, Listing, Selection};
 
-use super::commands::Commands;
-use super::listing::{Happening, KeyChange, Listing, Selection};
 use crate::keyspace::item::Item;
 use crate::keyspace::pin::Pin;
 
@@ -95,7 +95,10 @@ impl FirstCopy {
                 && self.slots.contains(slot(&key))
                 && selection.has(&mut matcher, self.database, Some(&key));
             let Some(item) = item.at(time).filter(|_| is_wanted) else { continue };
-            let rest = selection.values.then(|| commands.value(&key, &item, self.rank, bytes)).flatten();
+            let rest = selection
+                .values
+                .then(|| commands.value(&key, (&item.value, item.deadline), self.rank, bytes))
+                .flatten();
             push(&mut listing, self.database, Happening::Copied, &key, &mut commands);
             self.rank = rest.unwrap_or(0);
             if rest.is_some() {

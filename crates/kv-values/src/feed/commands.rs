@@ -1,16 +1,14 @@
 //! `Commands`: the commands of Redis that repeat a change, or make a value. The manual lists them,
 //! so a new one breaks consumers.
 
+use crate::double::with_text;
+use crate::value::record::{Record, Records, score, split_deadline};
+use crate::value::stream::{Facts, Subject};
+use crate::value::{Kind, Value};
 use kv_protocol::command::edit::Edit;
 use kv_protocol::command::resp;
 use kv_protocol::decimal::digits;
 use kv_protocol::slots::Slots;
-use kv_values::double::with_text;
-use kv_values::value::record::{Record, Records, score, split_deadline};
-use kv_values::value::stream::{Facts, Subject};
-use kv_values::value::{Kind, Value};
-
-use crate::keyspace::item::Item;
 
 /// Stands for commands that the log does not have. No client gets it.
 pub const UNKNOWN: &[u8] = b"*1\r\n$7\r\nUNKNOWN\r\n";
@@ -23,7 +21,7 @@ const STEP_RECORDS: usize = 128;
 
 /// See the module's documentation.
 #[derive(Default)]
-pub(crate) struct Commands {
+pub struct Commands {
     bytes: Vec<u8>,
     /// The command that takes further elements: its name, its words, and their number.
     name: &'static str,
@@ -32,17 +30,17 @@ pub(crate) struct Commands {
 }
 
 /// A number as a word.
-pub(crate) fn text(number: impl ToString) -> Vec<u8> {
+pub fn text(number: impl ToString) -> Vec<u8> {
     number.to_string().into_bytes()
 }
 
 impl Commands {
-    pub(crate) fn as_bytes(&mut self) -> &[u8] {
+    pub fn as_bytes(&mut self) -> &[u8] {
         self.close();
         &self.bytes
     }
 
-    pub(super) fn clear(&mut self) {
+    pub fn clear(&mut self) {
         self.close();
         self.bytes.clear();
     }
@@ -52,14 +50,14 @@ impl Commands {
         self.bytes.extend_from_slice(commands);
     }
 
-    pub(crate) fn put(&mut self, words: &[&[u8]]) {
+    pub fn put(&mut self, words: &[&[u8]]) {
         self.close();
         resp::put(&mut self.bytes, words);
     }
 
     /// Adds an element to the last command if that has this name, and else begins a command. All
     /// commands are about one key.
-    pub(crate) fn add(&mut self, name: &'static str, key: &[u8], element: &[&[u8]]) {
+    pub fn add(&mut self, name: &'static str, key: &[u8], element: &[&[u8]]) {
         if self.name != name || self.words >= MAX_WORDS {
             self.close();
             self.name = name;
@@ -93,7 +91,7 @@ impl Commands {
     }
 
     /// Removes the keys of some slots.
-    pub(crate) fn flush(&mut self, slots: &Slots) {
+    pub fn flush(&mut self, slots: &Slots) {
         if *slots == Slots::all() {
             return self.put(&[b"FLUSHDB"]);
         }
@@ -102,13 +100,19 @@ impl Commands {
         self.put(&Vec::from_iter(words.iter().map(Vec::as_slice)));
     }
 
-    /// Makes a key hold `item`, from the record `rank` on, until there are about `bytes`. Returns
-    /// the rank at which to go on; `None` at the end.
-    pub(crate) fn value(&mut self, key: &[u8], item: &Item, mut rank: usize, bytes: usize) -> Option<usize> {
-        let collection = match &item.value {
+    /// Makes a key hold a value with a deadline, from the record `rank` on, until there are about
+    /// `bytes`. Returns the rank at which to go on; `None` at the end.
+    pub fn value(
+        &mut self,
+        key: &[u8],
+        (value, deadline): (&Value, u64),
+        mut rank: usize,
+        bytes: usize,
+    ) -> Option<usize> {
+        let collection = match value {
             Value::Collection(collection) if collection.kind() != Kind::Pieces => collection,
             value => {
-                self.set(key, &value.string().unwrap_or_default(), item.deadline);
+                self.set(key, &value.string().unwrap_or_default(), deadline);
                 return None;
             }
         };
@@ -125,8 +129,8 @@ impl Commands {
                 }
             }
         }
-        if item.deadline != 0 {
-            self.expire(key, item.deadline);
+        if deadline != 0 {
+            self.expire(key, deadline);
         }
         None
     }

@@ -21,7 +21,7 @@ const DIGITS: u32 = 17;
 
 /// A finite number.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Float {
+pub struct Float {
     is_negative: bool,
     /// 0 for zero, else at least 2^63.
     mantissa: u64,
@@ -30,14 +30,14 @@ pub(super) struct Float {
 
 /// What a text means.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Parsed {
+pub enum Parsed {
     Finite(Float),
     Infinite,
 }
 
 impl Float {
     /// Reads a number in decimal notation.
-    pub(super) fn parse(text: &[u8]) -> Option<Parsed> {
+    pub fn parse(text: &[u8]) -> Option<Parsed> {
         let text = std::str::from_utf8(text).ok().filter(|text| text.len() <= MAX_TEXT)?;
         // It checks the syntax, which is the same.
         let about: f64 = text.parse().ok()?;
@@ -104,7 +104,7 @@ impl Float {
         }
     }
 
-    pub(super) fn add(self, other: Float) -> Float {
+    pub fn add(self, other: Float) -> Float {
         if self.mantissa == 0 || other.mantissa == 0 {
             return if self.mantissa == 0 { other } else { self };
         }

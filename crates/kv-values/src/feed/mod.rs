@@ -1,19 +1,17 @@
 //! The change feed: what readers of `CHANGES` get of the log and of the state.
 //!
 //! ```text
-//!   effects + details of an entry ──► reader ──► listing ◄── first_copy ◄── a pinned revision
+//!   effects + details of an entry ──► reader ──► listing ◄── a first copy of the store
 //! ```
 //!
 //! The meaning of some effects depends on the state: an edit may empty its key, and keys expire
-//! without any effect. While a cluster has readers, its leader adds [`Detail`]s to each entry. So a
+//! without any effect. While a cluster has readers, its leader adds [details](detail) to each entry. So a
 //! reader needs nothing but the entry.
 
 pub mod commands;
-pub(crate) mod detail;
-mod first_copy;
+pub mod detail;
 mod listing;
 mod reader;
 
-pub use first_copy::FirstCopy;
 pub use listing::{Happening, KeyChange, Listing, Selection};
 pub use reader::EntryReader;

@@ -7,7 +7,7 @@ use super::listing::Happening;
 
 /// See the module's documentation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Detail<'a> {
+pub enum Detail<'a> {
     /// The effect before it is not reported.
     Skip,
     /// The elements of the list, or the entries of the stream, after the edits before it.
@@ -21,7 +21,7 @@ pub(crate) enum Detail<'a> {
 }
 
 impl<'a> Detail<'a> {
-    pub(crate) fn put(self, out: &mut Vec<u8>) {
+    pub fn put(self, out: &mut Vec<u8>) {
         match self {
             Detail::Skip => out.push(0),
             Detail::Length(length) => {
