@@ -161,6 +161,7 @@ async fn connect(
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(CertificateDer::pem_slice_iter(authorities).flatten());
             #[allow(deprecated, reason = "the clients for Kubernetes and HTTP use ring, too")]
+            #[expect(deprecated, reason = "ring has no post-quantum algorithms: see docs/internals/decisions.md")]
             let provider = tokio_rustls::rustls::crypto::ring::default_provider();
             let config = ClientConfig::builder_with_provider(Arc::new(provider))
                 .with_safe_default_protocol_versions()?

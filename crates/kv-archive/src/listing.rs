@@ -53,6 +53,7 @@ impl Scope {
     pub const LATEST: Scope = Scope::Moment { time_ms: None, revisions: BTreeMap::new() };
 
     /// The entries whose objects are wanted, in a timeline with these bases.
+    #[expect(clippy::single_range_in_vec_init, reason = "the elements are ranges")]
     fn windows(&self, bases: &[Name]) -> Vec<RangeInclusive<Index>> {
         let (Scope::Moment { time_ms, revisions }, Some(newest)) = (self, bases.last()) else {
             return vec![0..=Index::MAX];

@@ -77,7 +77,7 @@ impl Config {
         let has_further_address = settings.resp_addresses.0.iter().any(|(ip, _)| is_exposed(*ip));
         let redis = node.resp.filter(|it| !self.is_witness(id) && settings.protects_redis_port(it.port()));
         let http = node.http.filter(|_| settings.protects_http_port());
-        let peer = Some(node.rpc).filter(|_| settings.protects_peer_port() && !settings.has_cluster_secret());
+        let peer = (settings.protects_peer_port() && !settings.has_cluster_secret()).then_some(node.rpc);
         [
             ("Redis port", redis.is_some_and(|it| is_exposed(it.ip()) || has_further_address)),
             ("HTTP port", http.is_some_and(|it| is_exposed(it.ip()))),

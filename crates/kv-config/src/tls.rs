@@ -51,7 +51,7 @@ impl Settings {
         let clients = self.tls_client_ca.as_ref().or(Some(ca));
         Ok(Some(NodeTls {
             clients: server(Some(&[]), clients.filter(|_| self.tls_clients == TlsClients::All))?,
-            rpc: server(None, Some(ca).filter(|_| self.tls_clients != TlsClients::None))?,
+            rpc: server(None, (self.tls_clients != TlsClients::None).then_some(ca))?,
             peers: peers.build()?,
         }))
     }

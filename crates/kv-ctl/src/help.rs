@@ -3,7 +3,7 @@
 use clap::{Arg, Command};
 
 /// The commands that take `--database`, beside the prompt and `restore`.
-const KEY_COMMANDS: &str = "get put delete append incr cas scan expire persist ttl batch txn watch";
+const KEY_COMMANDS: &str = "get put delete append incr cas scan expire persist ttl batch txn watch changes";
 
 /// The titles of the groups, each with its commands.
 const GROUPS: [(&str, &str); 5] = [
@@ -19,7 +19,7 @@ const CONNECTION_NOTE: &str =
 
 /// Whether a command works on the keys of one database.
 pub(crate) fn takes_database(command: &str) -> bool {
-    ["changes", "prompt", "restore"].contains(&command) || KEY_COMMANDS.split(' ').any(|name| name == command)
+    ["prompt", "restore"].contains(&command) || KEY_COMMANDS.split(' ').any(|name| name == command)
 }
 
 /// Returns `program` with this layout. It accepts the same arguments.

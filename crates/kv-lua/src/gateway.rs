@@ -193,7 +193,7 @@ unsafe fn serve(state: State, request: Request) -> Served {
 /// # Safety
 /// As for [`serve`].
 unsafe fn ask(state: State, request: Request, loan: &mut Loan<'_>) -> Result<Served> {
-    let mut arguments = SmallVec::<[Argument<'_>; 16]>::new();
+    let mut arguments = SmallVec::<Argument<'_>, 16>::new();
     // SAFETY: the arguments stay on the stack until this function has returned.
     unsafe {
         for index in 1..ffi::lua_gettop(state) + 1 {

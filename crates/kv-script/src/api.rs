@@ -14,7 +14,7 @@ use crate::values::{c_string, number, trim_line_ends};
 use crate::{Commands, digest, meter, numbers};
 
 /// Borrowed words. Only a long list needs an allocation.
-pub(crate) type WordList<'a> = SmallVec<[&'a [u8]; 16]>;
+pub(crate) type WordList<'a> = SmallVec<&'a [u8], 16>;
 
 /// What a script sets through the table.
 #[derive(Default)]

@@ -18,7 +18,7 @@ const MAX_PARTS: usize = 4096;
 /// worker for longer than an election timeout when it grows.
 pub(crate) struct SplitMap<K, V> {
     seed: Seed,
-    parts: SmallVec<[HashMap<K, V>; 1]>,
+    parts: SmallVec<HashMap<K, V>, 1>,
 }
 
 impl<K: Hash, V> SplitMap<K, V> {

@@ -169,11 +169,11 @@ fn round(bits: u128, surplus: u32) -> u128 {
 
 /// A natural number of any size: digits to the base 2^32, the lowest first, the highest not 0.
 #[derive(Clone, Debug, Default)]
-struct Natural(SmallVec<[u32; 6]>);
+struct Natural(SmallVec<u32, 6>);
 
 impl From<u64> for Natural {
     fn from(number: u64) -> Natural {
-        let mut natural = Natural(SmallVec::from_slice(&[number as u32, (number >> 32) as u32]));
+        let mut natural = Natural(SmallVec::from([number as u32, (number >> 32) as u32]));
         natural.trim();
         natural
     }
@@ -241,7 +241,7 @@ impl Natural {
         if carry > 0 {
             self.0.push(carry);
         }
-        self.0.insert_many(0, (0..bits / 32).map(|_| 0));
+        self.0.splice(..0, (0..bits / 32).map(|_| 0));
     }
 
     fn compare(&self, other: &Natural) -> Ordering {

@@ -163,6 +163,7 @@ fn config(
     certificate: CertificateDer<'static>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ServerConfig, Failure> {
+    #[expect(deprecated, reason = "ring has no post-quantum algorithms: see docs/internals/decisions.md")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let versions = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(versions.with_no_client_auth().with_single_cert(vec![certificate], key)?)

@@ -27,6 +27,7 @@ const PROTOCOL: &[u8] = b"fiber-rpc/1";
 /// Sessions with servers that a client caches, to shorten the next handshake.
 const REMEMBERED_SESSIONS: usize = 256;
 
+#[expect(deprecated, reason = "ring has no post-quantum algorithms: see docs/internals/decisions.md")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

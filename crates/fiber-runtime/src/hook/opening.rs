@@ -3,7 +3,7 @@
 //!
 //! A function with a system call of its own makes that call, because allocators open files, too.
 
-use std::ffi::CStr;
+use std::ffi::{CStr, VaList};
 use std::mem::transmute;
 use std::ptr;
 
@@ -17,13 +17,18 @@ use crate::sys::{self, errno};
 
 /// Defines functions of libc that make a system call, and a list of their addresses.
 macro_rules! system_calls {
-    ($list:ident: $($name:ident($($parameter:ident: $type:ty),*) = $number:ident($($argument:expr),*);)*) => {
+    ($list:ident: $(
+        $name:ident($($parameter:ident: $type:ty),* $(; $mode:ident by $flags:ident)?) =
+            $number:ident($($argument:expr),*);
+    )*) => {
         const $list: &[*const ()] = &[$($name as _),*];
         $(
             /// # Safety
             /// As for libc's function of this name.
             #[unsafe(no_mangle)]
-            unsafe extern "C" fn $name($($parameter: $type),*) -> c_int {
+            unsafe extern "C" fn $name($($parameter: $type),* $(, $mode: ...)?) -> c_int {
+                // SAFETY: the caller meets this function's conditions.
+                $(let $mode = unsafe { mode_of($flags, $mode) };)?
                 let given = [$($argument as usize),*];
                 let arguments = std::array::from_fn(|index| given.get(index).copied().unwrap_or(0));
                 // SAFETY: the caller meets this function's conditions.
@@ -33,13 +38,21 @@ macro_rules! system_calls {
     };
 }
 
-// The functions with a mode are variadic in libc: see `fcntl`. The kernel reads the mode only if it
-// creates a file.
+/// Returns the mode of a new file, or 0 if `flags` create none.
+///
+/// # Safety
+/// If `flags` create a file, the next argument is its mode.
+unsafe fn mode_of(flags: c_int, mut arguments: VaList<'_>) -> mode_t {
+    let creates = flags & libc::O_CREAT != 0 || flags & libc::O_TMPFILE == libc::O_TMPFILE;
+    // SAFETY: the caller has passed the mode.
+    if creates { unsafe { arguments.next_arg() } } else { 0 }
+}
+
 system_calls! { DIRECT:
-    open(path: *const c_char, flags: c_int, mode: mode_t) = SYS_openat(AT_FDCWD, path, flags, mode);
-    open64(path: *const c_char, flags: c_int, mode: mode_t) = SYS_openat(AT_FDCWD, path, flags, mode);
-    openat(at: c_int, path: *const c_char, flags: c_int, mode: mode_t) = SYS_openat(at, path, flags, mode);
-    openat64(at: c_int, path: *const c_char, flags: c_int, mode: mode_t) = SYS_openat(at, path, flags, mode);
+    open(path: *const c_char, flags: c_int; mode by flags) = SYS_openat(AT_FDCWD, path, flags, mode);
+    open64(path: *const c_char, flags: c_int; mode by flags) = SYS_openat(AT_FDCWD, path, flags, mode);
+    openat(at: c_int, path: *const c_char, flags: c_int; mode by flags) = SYS_openat(at, path, flags, mode);
+    openat64(at: c_int, path: *const c_char, flags: c_int; mode by flags) = SYS_openat(at, path, flags, mode);
     creat(path: *const c_char, mode: mode_t) = SYS_openat(AT_FDCWD, path, CREATE, mode);
     creat64(path: *const c_char, mode: mode_t) = SYS_openat(AT_FDCWD, path, CREATE, mode);
     pipe(ends: *mut c_int) = SYS_pipe2(ends);
@@ -212,7 +225,7 @@ unsafe extern "C" fn opendir(path: *const c_char) -> *mut DIR {
         if let Some(own) = OPEN.address().filter(|_| !files::is_simulated()) {
             return transmute::<*const c_void, unsafe extern "C" fn(*const c_char) -> *mut DIR>(own)(path);
         }
-        let fd = open(path, libc::O_RDONLY | libc::O_DIRECTORY | libc::O_NONBLOCK | libc::O_CLOEXEC, 0);
+        let fd = open(path, libc::O_RDONLY | libc::O_DIRECTORY | libc::O_NONBLOCK | libc::O_CLOEXEC);
         if fd < 0 {
             return ptr::null_mut();
         }

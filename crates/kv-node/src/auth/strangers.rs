@@ -74,8 +74,8 @@ impl Auth {
             return Vec::new();
         }
         let needs_certificate = settings.has_tls() && settings.tls_clients != kv_config::TlsClients::None;
-        let rpc = Some(self.addresses.rpc)
-            .filter(|_| !needs_certificate && !self.configured_secret().is_required());
+        let rpc =
+            (!needs_certificate && !self.configured_secret().is_required()).then_some(self.addresses.rpc);
         let resp = self.addresses.resp.filter(|address| !settings.demands_certificates(address.port()));
         let named = |name: &str, address: Option<SocketAddr>| {
             address.filter(|it| !is_loopback(it.ip())).map(|address| format!("{name} {address}"))

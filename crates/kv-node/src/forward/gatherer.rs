@@ -185,7 +185,7 @@ impl Gatherer {
             fiber_runtime::park();
         }
         if let Some([only @ Some(Ok(_))]) = job.answers.borrow_mut().get_mut(own.clone()) {
-            return Answers::from_buf([only.take().expect("it is there")]);
+            return Answers::inline([only.take().expect("it is there")]);
         }
         let began = job.opened;
         match job.take_answers(own) {

@@ -28,7 +28,7 @@ const RECEIPT_BYTES: Tunable = Tunable::new(32 << 10, &[32 << 10, 32 << 10, 64])
 pub type Answer<T> = Result<<T as Operation>::Output, Error>;
 
 /// The answers to the first programs of a client's batch. Most batches have one program.
-pub type Answers = SmallVec<[Answer<Program>; 1]>;
+pub type Answers = SmallVec<Answer<Program>, 1>;
 
 /// A unit of work that is executed atomically, and becomes at most one log entry.
 pub trait Operation: Clone + Send + Sync + 'static {

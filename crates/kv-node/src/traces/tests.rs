@@ -142,6 +142,7 @@ fn an_encrypted_collector_must_have_a_certificate_of_a_known_authority() {
         let path = folder.path().join("ca.pem");
         std::fs::write(&path, cert.pem()).unwrap();
         let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
+        #[expect(deprecated, reason = "ring has no post-quantum algorithms: see docs/internals/decisions.md")]
         let tls = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()

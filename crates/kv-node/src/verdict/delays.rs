@@ -65,7 +65,7 @@ fn link(examination: &mut Examination<'_>) {
     } else {
         format!("writes wait for the link from node {leader}, the leader, to {followers}")
     };
-    examination.warn(Kind::SlowLink, Some(leader).filter(|_| is_leaders), &text);
+    examination.warn(Kind::SlowLink, is_leaders.then_some(leader), &text);
 }
 
 /// The best of the last periods counts, so a slow moment does not.

@@ -28,7 +28,7 @@ const EFFECTS: u8 = 3;
 const DETAILED: u8 = 4;
 
 /// The effects of one entry, in order. Most have one, and a receipt if they were forwarded.
-pub type Effects = SmallVec<[Effect; 2]>;
+pub type Effects = SmallVec<Effect, 2>;
 
 /// One change of the state. A `deadline` is a time in milliseconds since 1970, or 0 for no expiry.
 ///

@@ -70,13 +70,13 @@ pub fn key(kind: &str, name: &[u8]) -> Bytes {
 }
 
 /// A key that needs no allocation if its name is short.
-pub type LookupKey = SmallVec<[u8; 64]>;
+pub type LookupKey = SmallVec<u8, 64>;
 
 /// The key of a kind and a name, for a caller that does not keep it.
 #[inline]
 pub fn lookup_key(kind: &str, name: &[u8]) -> LookupKey {
     let parts = [RESERVED, kind.as_bytes(), b"\xff", name];
-    let mut key = LookupKey::from_elem(0, parts.iter().map(|part| part.len()).sum());
+    let mut key: LookupKey = smallvec::from_elem(0, parts.iter().map(|part| part.len()).sum());
     let mut rest = &mut key[..];
     for part in parts {
         rest.split_off_mut(..part.len()).expect("the key has room for all parts").copy_from_slice(part);

@@ -26,7 +26,7 @@ pub fn put_length(out: &mut Vec<u8>, mark: u8, length: usize) {
 
 /// Returns the commands that [`put`] has written. It ends early at other bytes.
 #[inline]
-pub fn commands(mut bytes: &[u8]) -> impl Iterator<Item = smallvec::SmallVec<[&[u8]; 8]>> {
+pub fn commands(mut bytes: &[u8]) -> impl Iterator<Item = smallvec::SmallVec<&[u8], 8>> {
     std::iter::from_fn(move || (0..take_length(&mut bytes)?).map(|_| take_word(&mut bytes)).collect())
 }
 

@@ -185,7 +185,7 @@ impl Deadlines {
             let end = entries.len() + most;
             keys.visit_first(|entry| {
                 let is_due = parts(entry).0 <= time;
-                entries.extend(is_due.then(|| Entry::from_slice(entry)));
+                entries.extend(is_due.then(|| Entry::from(entry)));
                 is_due && entries.len() < end
             });
         }

@@ -12,12 +12,12 @@ pub(crate) struct Due {
 }
 
 /// A time in milliseconds since 1970, and a key.
-pub(crate) type Entry = SmallVec<[u8; 128]>;
+pub(crate) type Entry = SmallVec<u8, 128>;
 
 #[inline]
 pub(super) fn entry(time: u64, key: &[u8]) -> Entry {
-    let mut entry = Entry::from_slice(&time.to_be_bytes());
-    entry.insert_from_slice(size_of::<u64>(), key);
+    let mut entry = Entry::from(time.to_be_bytes());
+    entry.insert_from_slice_copy(size_of::<u64>(), key);
     entry
 }
 

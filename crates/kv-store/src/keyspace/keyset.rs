@@ -56,7 +56,7 @@ pub(super) struct KeySet {
 type Block = Vec<u8>;
 
 /// A lower bound. A short one lies in the tree itself, so a search follows no pointer to it.
-type Lower = SmallVec<[u8; 24]>;
+type Lower = SmallVec<u8, 24>;
 
 /// The end of a set. Deadlines mostly ascend, and are then added without a search.
 #[derive(Default)]

@@ -154,7 +154,7 @@ impl KvMachine {
     fn store_sorted(&mut self, storing: &mut Storing<'_>, entry: &EntryChanges) {
         let set = storing.set;
         let mut pair;
-        let mut many: SmallVec<[_; 8]>;
+        let mut many: SmallVec<_, 8>;
         let changes = if entry.changes.len() == 2 {
             pair = [0, 1].map(|offset| set.change(entry.changes.start() + offset));
             if pair[0].order() > pair[1].order() {

@@ -100,7 +100,7 @@ impl KvMachine {
     /// # Panics
     /// If `index` is not above every one before it.
     pub fn apply_command(&mut self, index: u64, command: Bytes) -> Outcome {
-        let mut outcome = SmallVec::<[Outcome; 1]>::new();
+        let mut outcome = SmallVec::<Outcome, 1>::new();
         // The error can be ignored: a command that cannot be decoded leaves no outcome, and is
         // reported as malformed below.
         let _ = self.take_entries(&alone(EntryId { term: 0, index }, command), 0..1, &mut outcome);
@@ -317,7 +317,7 @@ impl KvMachine {
             .peekable();
         // Most entries use one database.
         let Some(&(database, _)) = lookups.peek() else { return };
-        let mut keys = SmallVec::<[_; PREFETCHED_ENTRIES]>::from_iter(lookups.map(|(_, key)| key));
+        let mut keys = SmallVec::<_, PREFETCHED_ENTRIES>::from_iter(lookups.map(|(_, key)| key));
         keys.dedup();
         self.contents.database(database).prefetch(keys.into_iter());
     }

@@ -282,7 +282,7 @@ impl StateMachine for KvMachine {
     }
 
     fn try_apply(&mut self, id: EntryId, command: Bytes) -> io::Result<Outcome> {
-        let mut outcome = SmallVec::<[Outcome; 1]>::new();
+        let mut outcome = SmallVec::<Outcome, 1>::new();
         self.apply_run(&entries::alone(id, command), &mut outcome)?;
         Ok(outcome.remove(0))
     }

@@ -271,7 +271,7 @@ pub(super) fn several<'a>(
     let is_last = side(end, ends)?;
     let count = match options {
         [name, count, rest @ ..] if name.eq_ignore_ascii_case(b"count") => {
-            Some(at_least(count, 1, "ERR count should be greater than 0")?).filter(|_| rest.is_empty())
+            rest.is_empty().then_some(at_least(count, 1, "ERR count should be greater than 0")?)
         }
         _ => options.is_empty().then_some(1),
     };

@@ -157,7 +157,9 @@ impl Reach {
 pub(super) fn tagged_prefix<'a>(spec: &Spec, words: &[&'a [u8]]) -> Option<&'a [u8]> {
     let pattern = match spec.name {
         "keys" => words[1],
-        "scan" => words[2..].chunks_exact(2).rfind(|option| option[0].eq_ignore_ascii_case(b"match"))?[1],
+        "scan" => {
+            words[2..].as_chunks::<2>().0.iter().rfind(|option| option[0].eq_ignore_ascii_case(b"match"))?[1]
+        }
         _ => return None,
     };
     let prefix = pattern.split(|byte| b"*?[\\".contains(byte)).next()?;

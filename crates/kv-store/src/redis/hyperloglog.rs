@@ -63,7 +63,7 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let (old, deadline) = found.unwrap_or((Bytes::from_static(sketch::EMPTY), 0));
     let is_dense = sketch::is_dense(&old);
     let raises = turn::paced(words.tail(2).iter()).map(|element| sketch::register(element));
-    let raises: SmallVec<[Register; MAX_PATCHES]> =
+    let raises: SmallVec<Register, MAX_PATCHES> =
         raises.filter(|register| !is_dense || sketch::dense_patch(&old, *register).is_some()).collect();
     let has_changed = if is_dense && raises.len() <= MAX_PATCHES {
         patch_dense(batch, key, old, &raises)?;

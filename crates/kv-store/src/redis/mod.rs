@@ -267,13 +267,13 @@ pub fn too_many_arguments(words: &impl AsWords) -> ErrorReply {
 
 /// Returns the words of a command in the form that its function takes.
 #[inline]
-pub fn borrow(words: &[Bytes]) -> SmallVec<[&[u8]; 8]> {
+pub fn borrow(words: &[Bytes]) -> SmallVec<&[u8], 8> {
     let mut few = [&[][..]; 8];
     if words.len() > few.len() {
         return SmallVec::from_vec(words.iter().map(|word| &word[..]).collect());
     }
     few.iter_mut().zip(words).for_each(|(own, word)| *own = word);
-    SmallVec::from_buf_and_len(few, words.len())
+    SmallVec::inline_with_length(few, words.len())
 }
 
 /// The words of a command, as its function gets them. The arity was checked before.

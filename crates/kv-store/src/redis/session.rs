@@ -95,7 +95,7 @@ pub struct Notes {
     /// What shards would do to the scripts.
     pub cross_slot_effect: Option<CrossSlotEffect>,
     /// The statistics of a trial, which count unless the program runs again.
-    pub counts: SmallVec<[Count; 2]>,
+    pub counts: SmallVec<Count, 2>,
 }
 
 fiber_local! {

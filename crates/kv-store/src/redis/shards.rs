@@ -352,7 +352,8 @@ fn shared_revision(batch: &WriteBatch<'_>) -> Result<u64> {
 /// Returns a revision, effects that bring a copy nearer to it, and whether they reach it.
 fn difference(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let revision = shared_revision(batch)?;
-    let mut copy: BTreeMap<_, _> = words.tail(1).chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
+    let mut copy: BTreeMap<_, _> =
+        words.tail(1).as_chunks::<2>().0.iter().map(|pair| (pair[0], pair[1])).collect();
     let mut effects = Vec::new();
     let mut is_all = true;
     let database = RESERVED_DATABASE;

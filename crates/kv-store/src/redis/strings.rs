@@ -349,12 +349,12 @@ pub(crate) fn patch(
 }
 
 /// The bytes of a bit field.
-pub(super) type Window = SmallVec<[u8; 16]>;
+pub(super) type Window = SmallVec<u8, 16>;
 
 /// Returns a copy of a part of a string. Bytes after its end are 0.
 pub(super) fn window(string: &Value, part: std::ops::Range<usize>) -> Window {
     let mut window = Window::new();
-    string.slices(part.clone()).for_each(|slice| window.extend_from_slice(slice));
+    string.slices(part.clone()).for_each(|slice| window.extend_from_slice_copy(slice));
     window.resize(part.len(), 0);
     window
 }

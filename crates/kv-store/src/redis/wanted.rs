@@ -16,4 +16,4 @@ pub enum Wanted {
 }
 
 /// The keys that a request waits for, each with the ID after which `XREAD` reads.
-pub(crate) type Needed = SmallVec<[(Bytes, Wanted, Id); 2]>;
+pub(crate) type Needed = SmallVec<(Bytes, Wanted, Id), 2>;

@@ -50,7 +50,7 @@ impl<'a> EntryReader<'a> {
                 Err(NO_DETAILS)
             };
         };
-        let mut effects = smallvec::SmallVec::<[Effect<&[u8]>; 4]>::new();
+        let mut effects = smallvec::SmallVec::<Effect<&[u8]>, 4>::new();
         while !reader.is_empty() {
             match reader.take().map_err(|_| NO_DETAILS)? {
                 Effect::Detail(bytes) => match Detail::of(bytes) {

@@ -603,7 +603,7 @@ impl Collection {
     fn delete_at(&mut self, ranks: Range<usize>) {
         for (count, rank) in (1_usize..).zip(ranks.rev()) {
             let (field, _) = self.at(rank).expect("the rank is below the length");
-            let field = SmallVec::<[u8; 64]>::from_slice(field);
+            let field = SmallVec::<u8, 64>::from(field);
             self.delete(&self.find(&field), &field);
             if count.is_multiple_of(TURN_FIELDS) {
                 fiber_runtime::yield_now();

@@ -41,7 +41,7 @@ const ORDER_BYTES: usize = 8;
 /// The longest key that needs no allocation.
 const KEY_BYTES: usize = 64;
 
-type Key = SmallVec<[u8; KEY_BYTES]>;
+type Key = SmallVec<u8, KEY_BYTES>;
 
 #[derive(Clone)]
 pub(super) struct Large {
@@ -156,9 +156,9 @@ fn key(prefix: &[u8], field: &[u8]) -> Key {
     let bytes = prefix.len() + field.len();
     // Zeros of a fixed length need no call of `memset`.
     let mut key = if bytes <= KEY_BYTES {
-        Key::from_buf_and_len([0; KEY_BYTES], bytes)
+        Key::inline_with_length([0; KEY_BYTES], bytes)
     } else {
-        Key::from_elem(0, bytes)
+        smallvec::from_elem(0, bytes)
     };
     let (first, second) = key.split_at_mut(prefix.len());
     first.copy_from_slice(prefix);

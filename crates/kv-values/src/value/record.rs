@@ -172,12 +172,12 @@ pub(super) fn size_of_lengths(field: usize, value: usize) -> usize {
 
 /// The value of a record of a hash. `deadline` is 0 for no expiry.
 #[inline(always)]
-pub fn with_deadline(deadline: u64, value: &[u8]) -> SmallVec<[u8; INLINE_BYTES]> {
+pub fn with_deadline(deadline: u64, value: &[u8]) -> SmallVec<u8, INLINE_BYTES> {
     let length = (deadline | 1).ilog2() as usize / 7 + 1 + value.len();
     // Zeros of a fixed length need no call of `memset`.
     let mut out = match length {
-        ..=INLINE_BYTES => SmallVec::from_buf_and_len([0; INLINE_BYTES], length),
-        _ => SmallVec::from_elem(0, length),
+        ..=INLINE_BYTES => SmallVec::inline_with_length([0; INLINE_BYTES], length),
+        _ => smallvec::from_elem(0, length),
     };
     write_varint(&mut out, deadline as usize).copy_from_slice(value);
     out
@@ -210,9 +210,9 @@ pub fn ordinal(score: f64) -> u64 {
 
 /// The value of a record of a sorted set: the ordinal, without the zeros at its end.
 #[inline]
-pub fn from_score(score: f64) -> SmallVec<[u8; 8]> {
+pub fn from_score(score: f64) -> SmallVec<u8, 8> {
     let ordinal = ordinal(score);
-    SmallVec::from_buf_and_len(ordinal.to_be_bytes(), 8 - ordinal.trailing_zeros() as usize / 8)
+    SmallVec::inline_with_length(ordinal.to_be_bytes(), 8 - ordinal.trailing_zeros() as usize / 8)
 }
 
 #[inline]

@@ -218,8 +218,8 @@ impl<'a> Stream<'a> {
     /// The ranks of the fields that consist of `prefix` and an ID from `first` to `last`.
     #[inline]
     fn between(self, prefix: &[u8], first: Id, last: Id) -> Range<usize> {
-        let mut field = SmallVec::<[u8; 64]>::from_slice(prefix);
-        field.extend_from_slice(&first.0.to_be_bytes());
+        let mut field = SmallVec::<u8, 64>::from(prefix);
+        field.extend_from_slice_copy(&first.0.to_be_bytes());
         let start = self.0.rank(0, &field);
         field[prefix.len()..].copy_from_slice(&last.0.to_be_bytes());
         field.push(0);

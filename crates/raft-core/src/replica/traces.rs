@@ -69,7 +69,13 @@ pub(super) fn decode(bytes: &[u8]) -> Vec<EntryTrace> {
         let context = TraceContext::from_wire(parent).ok().filter(TraceContext::is_sampled)?;
         Some(EntryTrace { context, index: Index::from_le_bytes(*index) })
     };
-    bytes.chunks_exact(8 + PARENT_BYTES).take(MAX_CONTEXTS).filter_map(read).collect()
+    bytes
+        .as_chunks::<{ 8 + PARENT_BYTES }>()
+        .0
+        .iter()
+        .take(MAX_CONTEXTS)
+        .filter_map(|part| read(part))
+        .collect()
 }
 
 /// Commands that are on their way through the log of this node.

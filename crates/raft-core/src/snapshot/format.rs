@@ -120,7 +120,8 @@ pub(super) fn decode_header(path: &Path, bytes: &[u8]) -> Result<Header, Snapsho
         let reason = format!("it belongs to Raft group {group}, and this program keeps group {GROUP} only");
         return Err(SnapshotError::io("read", path)(io::Error::new(io::ErrorKind::Unsupported, reason)));
     }
-    let voters = bytes[FIXED_BYTES..voters_end].chunks_exact(8).map(|voter| NodeId(u64_at(voter, 0)));
+    let voters =
+        bytes[FIXED_BYTES..voters_end].as_chunks().0.iter().map(|voter| NodeId(u64::from_le_bytes(*voter)));
     let conf = ConfState { voters: voters.collect() };
     let members = match members.is_empty() {
         true => Membership::of_voters(&conf.voters),

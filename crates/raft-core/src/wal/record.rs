@@ -160,7 +160,8 @@ pub(super) fn decode(batch: &Bytes, at: usize, end: usize) -> Result<(Record, us
             Record::HardState(HardState { term: id.term, voted_for, commit_index: id.index })
         }
         KIND_SNAPSHOT if length.is_multiple_of(8) && length / 8 <= MAX_VOTERS => {
-            let voters = batch[payload].chunks_exact(8).map(|voter| NodeId(u64_at(voter, 0))).collect();
+            let voters =
+                batch[payload].as_chunks().0.iter().map(|voter| NodeId(u64::from_le_bytes(*voter))).collect();
             Record::Snapshot {
                 meta: SnapshotMeta { last: id, conf: ConfState { voters } },
                 keeps_suffix: detail == 1,

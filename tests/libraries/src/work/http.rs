@@ -19,6 +19,7 @@ pub fn agent() -> Agent {
 /// As [`agent`], for servers that have `certificate` (DER).
 pub fn tls_agent(certificate: &[u8]) -> Agent {
     let trusted = [Certificate::from_der(certificate).to_owned()];
+    #[expect(deprecated, reason = "ring has no post-quantum algorithms: see docs/internals/decisions.md")]
     let tls = TlsConfig::builder()
         .provider(TlsProvider::Rustls)
         .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))

@@ -17,7 +17,7 @@ pub(crate) use elsewhere::Unwinder;
 #[cfg(target_arch = "x86_64")]
 mod x86_64 {
     use framehop::x86_64::{CacheX86_64, UnwindRegsX86_64, UnwinderX86_64};
-    use framehop::{ExplicitModuleSectionInfo, Module, Unwinder as _};
+    use framehop::{ExplicitModuleSectionInfo, Module};
 
     use super::MAX_FRAMES;
     use crate::diagnostics::dump::capture::{Capture, StackCopy};

@@ -58,9 +58,7 @@ impl Entry {
             let generation = ((word >> 32) as u32).wrapping_add(1).max(1);
             u64::from(generation) << 32
         };
-        let before = self.state.fetch_update(Ordering::AcqRel, Ordering::Relaxed, |word| Some(next(word)));
-        // The closure always gives a value, so this is `Ok`.
-        before.unwrap_or_else(|word| word) as u32
+        self.state.update(Ordering::AcqRel, Ordering::Relaxed, next) as u32
     }
 
     /// Makes the workers register the number again, because its file may be closed unnoticed from

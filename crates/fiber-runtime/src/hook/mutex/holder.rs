@@ -89,6 +89,7 @@ fn is_wait_for_a_mutex(op: usize, value: usize) -> bool {
 
 /// Reads the owner of a mutex. Returns `None` if the memory does not look like a mutex in use. It
 /// may have been freed, so the kernel reads it.
+#[expect(clippy::host_endian_bytes, reason = "the bytes are the memory of this process")]
 fn read_owner(address: usize) -> Option<i32> {
     let mut bytes = [0; 16];
     let length = read_file(c"/proc/self/mem", address, &mut bytes)?;

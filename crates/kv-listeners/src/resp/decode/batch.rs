@@ -157,7 +157,7 @@ impl<'a> Arguments<'a> {
     }
 
     /// The words as the function of a command takes them.
-    pub(in crate::resp) fn borrowed(&self) -> SmallVec<[&'a [u8]; 8]> {
+    pub(in crate::resp) fn borrowed(&self) -> SmallVec<&'a [u8], 8> {
         self.tail(0).collect()
     }
 

@@ -75,7 +75,7 @@ struct Table {
     clients: BTreeMap<u64, Arc<Tracking>>,
     broadcasts: BTreeMap<u64, Arc<Tracking>>,
     /// The connections that have read each key. Some may have ended.
-    keys: BTreeMap<Bytes, SmallVec<[u64; 2]>>,
+    keys: BTreeMap<Bytes, SmallVec<u64, 2>>,
     /// How many connections that are, for all keys together.
     items: usize,
     key_bytes: usize,
@@ -262,10 +262,10 @@ impl Table {
 
     /// Removes the readers of a key and returns them. `author` stays: it may have read the key
     /// again by now.
-    fn take_readers(&mut self, key: &Bytes, author: u64) -> SmallVec<[u64; 2]> {
+    fn take_readers(&mut self, key: &Bytes, author: u64) -> SmallVec<u64, 2> {
         let Some((key, mut readers)) = self.keys.remove_entry(key) else { return SmallVec::new() };
         if let Ok(index) = readers.binary_search(&author) {
-            self.keys.insert(key, SmallVec::from_slice(&[readers.remove(index)]));
+            self.keys.insert(key, SmallVec::from([readers.remove(index)]));
         } else {
             self.key_bytes -= key.len();
         }

@@ -52,7 +52,7 @@ impl Lookahead {
             self.is_off = true;
             return checked.len() == 1 || has_any_left(&[request_id]);
         }
-        self.present.extend_from_slice(&checked[1..]);
+        self.present.extend_from_slice_copy(&checked[1..]);
         false
     }
 

@@ -12,7 +12,7 @@ use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 /// The requests whose sockets are checked together.
-pub type RequestIds = SmallVec<[u64; Sockets::MAX_CHECKED]>;
+pub type RequestIds = SmallVec<u64, { Sockets::MAX_CHECKED }>;
 
 #[derive(Default)]
 pub struct Sockets(Spin<FxHashMap<u64, Weak<Stream>>>);
@@ -44,7 +44,7 @@ impl Sockets {
     /// Whether the client of one of the requests [has left](Sockets::has_left).
     pub fn has_any_left(&self, request_ids: &[u64]) -> bool {
         // The last reference closes its socket, so none is dropped under the lock.
-        let mut streams = SmallVec::<[_; Sockets::MAX_CHECKED]>::new();
+        let mut streams = SmallVec::<_, { Sockets::MAX_CHECKED }>::new();
         let are_open = self.0.lock(|all| {
             for socket in request_ids.iter().filter_map(|id| all.get(id)) {
                 let Some(stream) = socket.upgrade() else { return false };

@@ -189,8 +189,7 @@ impl MemberView {
             elsewhere: BTreeMap::new(),
         };
         let is_member = report.get(id).is_some();
-        report.way =
-            Some(id).filter(|_| is_member && self.target(id).is_some_and(|used| used.contains(&target)));
+        report.way = (is_member && self.target(id).is_some_and(|used| used.contains(&target))).then_some(id);
         is_useful.then_some(report)
     }
 

@@ -36,7 +36,7 @@ struct Ordered(u64, u64, Lower);
 
 impl Ordered {
     fn new(key: &[u8]) -> Ordered {
-        Ordered(ordinal_of(key), ordinal_of(key.get(8..).unwrap_or_default()), Lower::from_slice(key))
+        Ordered(ordinal_of(key), ordinal_of(key.get(8..).unwrap_or_default()), Lower::from(key))
     }
 }
 
@@ -103,7 +103,7 @@ impl Blocks {
         self.memory_bytes += memory_bytes(&lower, &block);
         let other = self.by_bound.insert(Ordered::new(&lower), (block, self.bounds.len()));
         assert!(other.is_none(), "two of {} blocks have one lower bound", self.bounds.len());
-        self.bounds.push(Lower::from_slice(&lower));
+        self.bounds.push(Lower::from(&lower[..]));
     }
 
     pub(super) fn remove(&mut self, lower: &[u8]) -> Block {
@@ -140,7 +140,7 @@ impl Blocks {
             mover.list(block);
             self.memory_bytes += allocation_bytes(block.capacity());
             if self.bounds[*position].spilled() && mover.takes(&self.bounds[*position][..]) {
-                self.bounds[*position] = Lower::from_slice(lower);
+                self.bounds[*position] = Lower::from(&lower[..]);
             }
         }
         if self.len() <= MAX_REBUILT_BLOCKS && self.by_bound.keys().any(|lower| mover.takes_around(lower)) {
@@ -189,6 +189,6 @@ fn counted<T>(
 }
 
 fn memory_bytes(lower: &Lower, block: &Block) -> usize {
-    let long_bound = if lower.len() > lower.inline_size() { allocation_bytes(lower.len()) } else { 0 };
+    let long_bound = if lower.len() > Lower::inline_size() { allocation_bytes(lower.len()) } else { 0 };
     POSITION_BYTES + 2 * long_bound + allocation_bytes(block.capacity())
 }

@@ -16,7 +16,8 @@ use crate::redis;
 pub(super) fn read(view: &View, program: &Program, now: u64) -> Option<Reply> {
     let (pin, summary) = view.clone().pin_with_summary();
     let mut write_batch = WriteBatch::for_reads(&pin, &summary, now, Bounds::WIDEST);
-    Some(redis::run(&mut write_batch, program)).filter(|_| !write_batch.needs_time())
+    let reply = redis::run(&mut write_batch, program);
+    (!write_batch.needs_time()).then_some(reply)
 }
 
 impl Driver {

@@ -52,7 +52,7 @@ fn old_writes_and_their_sessions_have_the_outcomes_of_todays() {
         // Sequence numbers repeat and go back, and the first sessions are not open yet.
         let sequence = if write == Write::OpenSession { 0 } else { old.index / 4 + random.below(3) };
         let session = Session { client_id: random.below(3).into(), sequence };
-        let command = Command { session: Some(session).filter(|_| random.below(4) > 0), write };
+        let command = Command { session: (random.below(4) > 0).then_some(session), write };
         assert_eq!(old.old_write(command.clone()), new.command(&command), "{command:?}");
     }
 }

@@ -191,7 +191,7 @@ fn raise_sparse(sparse: &mut Vec<u8>, (index, value): Register) -> Result<bool> 
         return Ok(false);
     }
     let replaced = sparse.len() - window.len()..sparse.len() - rest.len();
-    let mut runs = SmallVec::<[Run; 8]>::new();
+    let mut runs = SmallVec::<Run, 8>::new();
     while first < next {
         let (own, count) = take_run(&mut window)?;
         if (first..first + count).contains(&index) {

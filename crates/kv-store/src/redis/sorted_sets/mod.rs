@@ -170,7 +170,7 @@ fn zadd(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     }
     let members =
         pairs.iter().map(|[score, member]| Ok((parse_double(score).ok_or(number::NOT_A_FLOAT)?, *member)));
-    how.apply(batch, words.get(1), &members.collect::<Result<SmallVec<[_; 4]>>>()?)
+    how.apply(batch, words.get(1), &members.collect::<Result<SmallVec<_, 4>>>()?)
 }
 
 fn incrby(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {

@@ -15,7 +15,7 @@ const ID_BYTES: usize = 16;
 pub(super) fn delivery_key((field, mut value): Record<'_>) -> Option<Key> {
     let (group @ [b'p', ..], id) = field.split_last_chunk::<ID_BYTES>()? else { return None };
     let mut key = key(group, &take_varint(&mut value).unwrap_or(0).to_be_bytes());
-    key.extend_from_slice(id);
+    key.extend_from_slice_copy(id);
     Some(key)
 }
 

@@ -56,6 +56,7 @@ impl Files {
     fn connect(&self, port: u16, shows_certificate: bool) -> StreamOwned<ClientConnection, TcpStream> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.path("ca")).unwrap()).unwrap();
+        #[expect(deprecated, reason = "ring has no post-quantum algorithms: see docs/internals/decisions.md")]
         let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()

@@ -60,6 +60,7 @@ fn tls_protocols_can_exclude_version_1_2() {
     let port = volume.with_other_ports().ports.resp;
     // The client trusts nobody, so a handshake that gets as far as the certificate fails there.
     let accepts = |version: &'static rustls::SupportedProtocolVersion| {
+        #[expect(deprecated, reason = "ring has no post-quantum algorithms: see docs/internals/decisions.md")]
         let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[version])

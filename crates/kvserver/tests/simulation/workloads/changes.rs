@@ -209,6 +209,6 @@ pub(super) fn ask_changes(
         let Outcome::Done(reply) = Outcome::of(reply) else { return None };
         last = Some(reply);
     }
-    *kept = Some(client).filter(|_| !one_in(30));
+    *kept = (!one_in(30)).then_some(client);
     last.map(Ok)
 }
