@@ -58,10 +58,10 @@ static __attribute__((cold, noinline)) void set_paused(long value) {
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {
-    if (!shared) shared = mmap(NULL, 2 * sizeof *shared, PROT_READ, MAP_SHARED, fileno(fopen(CLOCK, "r")), 0);
+    if (!shared) shared = mmap(nullptr, 2 * sizeof *shared, PROT_READ, MAP_SHARED, fileno(fopen(CLOCK, "r")), 0);
     if (shared[1] != is_paused) set_paused(shared[1]);
     /* The main thread waits for a timeout while it starts the runtime. Its deadlines have passed. */
-    static __thread int thread;
+    static thread_local int thread;
     if (!thread) thread = gettid() == getpid() ? 1 : 2;
     long now = thread == 1 && clock == CLOCK_MONOTONIC ? 0 : *shared;
     *time = (struct timespec){now / 1000000000, now % 1000000000};
@@ -71,7 +71,7 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 /* A timeout ends a wait only after the clock has moved. Otherwise a worker would wake for its next
    timer again and again, and more often on a slow machine. */
 int epoll_pwait(int fd, struct epoll_event *events, int most, int timeout_ms, const sigset_t *mask) {
-    static __typeof__(epoll_pwait) *wait;
+    static typeof(epoll_pwait) *wait;
     if (!wait) wait = dlsym(RTLD_NEXT, "epoll_pwait");
     long began = shared ? *shared : 0;
     int count;
@@ -98,7 +98,7 @@ class Clock:
         path.write_bytes(self.START_NS.to_bytes(8, sys.byteorder) + bytes(8))
         with path.open("r+b") as file:
             self.shared = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
-        command = ["cc", "-O2", "-shared", "-fPIC", f'-DCLOCK="{path}"', "-xc", "-", "-o", str(self.library)]
+        command = ["cc", "-std=c23", "-O2", "-shared", "-fPIC", f'-DCLOCK="{path}"', "-xc", "-", "-o", str(self.library)]
         subprocess.run(command, input=CLOCK_LIBRARY, text=True, check=True)
 
     def step(self) -> None:

@@ -71,7 +71,7 @@ def main(kvserver: Path, tools: Path, folder: Path) -> None:
         print("skipped: vm.max_map_count is too high to use it up")
         return
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", folder / "preload.so", Path(__file__).with_name("preload.c")], check=True)
+    subprocess.run(["cc", "-std=c23", "-shared", "-fPIC", "-o", folder / "preload.so", Path(__file__).with_name("preload.c")], check=True)
     environment = {**os.environ, "LD_PRELOAD": str(folder / "preload.so")}
     check_program(lambda fibers: [tools / "examples/million", fibers], environment)
 

@@ -1,5 +1,6 @@
 // With LD_PRELOAD, makes a program behave as on Linux before 6.13, with few mappings left.
 // madvise(MADV_GUARD_INSTALL) fails with EINVAL, and all but FREE_MAPPINGS of vm.max_map_count are used up.
+#define _DEFAULT_SOURCE
 #include <errno.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
@@ -12,14 +13,14 @@
 
 enum { GUARD_INSTALL = 102, FREE_MAPPINGS = 4000, PAGE = 4096 };
 
-static void require(int holds, const char *action) {
+static void require(bool holds, const char *action) {
     if (!holds) {
         perror(action);
         exit(99);
     }
 }
 
-__attribute__((constructor)) static void imitate(void) {
+[[gnu::constructor]] static void imitate(void) {
     struct sock_filter filter[] = {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_madvise, 0, 3),
@@ -37,7 +38,7 @@ __attribute__((constructor)) static void imitate(void) {
     require(file && fscanf(file, "%ld", &limit) == 1, "vm.max_map_count");
     fclose(file);
     long pages = limit - FREE_MAPPINGS;
-    char *start = mmap(NULL, pages * PAGE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    char *start = mmap(nullptr, pages * PAGE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     require(start != MAP_FAILED, "mmap");
     for (long page = 1; page < pages; page += 2) require(mprotect(start + page * PAGE, PAGE, PROT_READ) == 0, "mprotect");
 }
