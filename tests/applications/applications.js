@@ -3,7 +3,8 @@
 const assert = require("node:assert/strict");
 const { randomUUID } = require("node:crypto");
 const { once } = require("node:events");
-const { RedisStore } = require("connect-redis");
+// The package exports its name only to `import`, which does not search NODE_PATH.
+const { RedisStore } = require(`${process.env.NODE_PATH}/connect-redis/dist/connect-redis.js`);
 const express = require("express");
 const session = require("express-session");
 const Redis = require("ioredis");
@@ -147,14 +148,23 @@ const applications = {
   /** Keyv, the cache behind cache-manager and others. */
   async keyv() {
     const store = new KeyvRedis(url, { throwOnErrors: true });
-    const keyv = new Keyv({ store, namespace: "keyv", throwOnErrors: true }).on("error", () => {});
+    const keyv = new Keyv({ store, namespace: "keyv" });
+    // A failed read returns the same as a missing key. Only the event tells them apart.
+    const errors = [];
+    keyv.on("error", (error) => errors.push(error));
+    const checked = async (call) => {
+      errors.length = 0;
+      const result = await call();
+      if (errors.length > 0) throw errors[0];
+      return result;
+    };
     return {
       async step(number) {
-        await keyv.set(`page${number}`, { number }, 600_000);
-        assert.deepEqual(await keyv.get(`page${number}`), { number });
+        await checked(() => keyv.set(`page${number}`, { number }, 600_000));
+        assert.deepEqual(await checked(() => keyv.get(`page${number}`)), { number });
       },
       async check(steps) {
-        const pages = await keyv.getMany(upTo(steps).map((number) => `page${number}`));
+        const pages = await checked(() => keyv.getMany(upTo(steps).map((number) => `page${number}`)));
         assert.deepEqual(pages, upTo(steps).map((number) => ({ number })));
       },
     };
