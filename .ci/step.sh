@@ -30,6 +30,9 @@ needs_namespaces() {
     unshare --net --mount --pid --fork true 2>/dev/null || skip 'needs root, and namespaces for the network, mounts and processes'
 }
 
+# Prints a name such as cpython-315. Installed packages have compiled modules, which fit only one version of Python.
+python_tag() { python3 -c 'import sys; print(sys.implementation.cache_tag)'; }
+
 # Sets the array `readme_command` to the first command of the README, which builds the server and starts a cluster.
 read_readme_command() {
     read -ra readme_command < <(sed -n 's/^\$ //p' README.md)

@@ -47,7 +47,7 @@ class Job:
     expected: str
 
     @staticmethod
-    def of(line: str) -> "Job":
+    def of(line: str) -> Job:
         name, rest = line.split(": ", 1)
         prepare, start, outcome = rest.split("|")
         check, expected = outcome.split(" = ")

@@ -8,7 +8,6 @@ Each site has the kernel's own TCP, so handshakes, slow start and retransmission
 """
 
 import contextlib
-import ctypes
 import fcntl
 import os
 import socket
@@ -18,15 +17,11 @@ import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
 
 from harness import Failure
 from harness.programs import installed, output
 
-Result = TypeVar("Result")
-
-# From <sched.h> and <linux/if_tun.h>.
-CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
+# From <linux/if_tun.h>.
 TUNSETIFF, TUNSETOFFLOAD = 0x400454CA, 0x400454D0
 IFF_TUN, IFF_NO_PI, IFF_VNET_HDR = 0x1, 0x1000, 0x4000
 TUN_F_CSUM, TUN_F_TSO4 = 0x1, 0x2
@@ -41,7 +36,7 @@ class Site:
 
     ip = "127.0.0.1"
 
-    def call(self, action: Callable[[], Result]) -> Result:
+    def call[Result](self, action: Callable[[], Result]) -> Result:
         """Calls `action`. The sockets and processes that it creates belong to this site."""
         return action()
 
@@ -65,11 +60,11 @@ class FarSite(Site):
         self.thread = ThreadPoolExecutor(max_workers=1)
         self.device = self.call(self.create)
 
-    def call(self, action: Callable[[], Result]) -> Result:
+    def call[Result](self, action: Callable[[], Result]) -> Result:
         return self.thread.submit(action).result()
 
     def create(self) -> int:
-        unshare(CLONE_NEWNET)
+        unshare(os.CLONE_NEWNET)
         device = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
         fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", b"far", IFF_TUN | IFF_NO_PI | IFF_VNET_HDR))
         # As with a network card, TCP passes many segments at once. That saves the delay line most of its CPU time.
@@ -118,11 +113,13 @@ def enter_user_namespace() -> None:
     # Debian keeps `ip` where the PATH of a user does not look.
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     user, group = os.geteuid(), os.getegid()
-    unshare(CLONE_NEWUSER)
+    unshare(os.CLONE_NEWUSER)
     for file, text in (("setgroups", "deny"), ("uid_map", f"0 {user} 1"), ("gid_map", f"0 {group} 1")):
         Path("/proc/self", file).write_text(text)
 
 
 def unshare(namespace: int) -> None:
-    if ctypes.CDLL(None, use_errno=True).unshare(namespace):
-        raise Failure(f"delayed packets need user and network namespaces, but unshare fails: {os.strerror(ctypes.get_errno())}")
+    try:
+        os.unshare(namespace)
+    except OSError as error:
+        raise Failure(f"delayed packets need user and network namespaces, but unshare fails: {error.strerror}") from error

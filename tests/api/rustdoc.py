@@ -44,18 +44,18 @@ class Item:
         self.name = self.json["name"]
         self.is_hidden = {"other": "#[doc(hidden)]"} in self.json["attrs"]
 
-    def visible(self, ids: list[int | None]) -> list["Item"]:
+    def visible(self, ids: list[int | None]) -> list[Item]:
         items = (Item(self.crate, each) for each in ids if each is not None)
         return [item for item in items if not item.is_hidden]
 
-    def parts(self) -> list["Item"]:
+    def parts(self) -> list[Item]:
         """Returns the public fields or variants."""
         shape = variant(self.inner["kind"])[1] if "kind" in self.inner else self.inner
         if not isinstance(shape, dict):
             shape = {"fields": shape or []}
         return self.visible(shape["variants" if self.kind == "enum" else "fields"])
 
-    def members(self) -> list["Item"]:
+    def members(self) -> list[Item]:
         """Returns the fields, variants and associated items, without those of trait impls."""
         if self.kind in ("trait", "impl"):
             return self.visible(self.inner["items"])

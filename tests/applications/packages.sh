@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Sets PYTHONPATH and NODE_PATH to the packages of the applications. Source this file in the root of the repository.
 # The packages are installed once for each list of versions, into the cache of the user.
-versions=$(cat tests/applications/{requirements.txt,package-lock.json} | sha256sum | cut -c1-16)
+versions=$({ python3 --version && cat tests/applications/{requirements.txt,package-lock.json}; } | sha256sum | cut -c1-16)
 packages=${XDG_CACHE_HOME:-$HOME/.cache}/moon/applications-$versions
 if [ ! -e "$packages/complete" ]; then
     mkdir -p "$packages"

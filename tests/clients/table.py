@@ -31,7 +31,7 @@ class Cell:
     seconds: int = 0
 
     @staticmethod
-    def parse(text: str) -> "Cell":
+    def parse(text: str) -> Cell:
         words = text.split(", ")
         found = {symptom for symptom, word in SYMPTOMS.items() if word in words}
         return Cell(found, int(words[-1][:-2]) if words[-1].endswith(" s") else 0)

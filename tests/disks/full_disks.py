@@ -4,8 +4,6 @@ Another program takes all blocks of a copy-on-write disk, or all inodes of ext4.
 DEL, also after a restart, and take all writes again when there is room.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

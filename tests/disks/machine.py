@@ -3,8 +3,6 @@
 The tests run in a mount namespace of their own, so no mount and no loop device outlives them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

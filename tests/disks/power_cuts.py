@@ -5,8 +5,6 @@ and any sectors of the rest. The node must start and have every write that it ha
 reported. Soon after the last write, the disk must also know where the log ends.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import os

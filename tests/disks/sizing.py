@@ -4,8 +4,6 @@ Each node has a file system of its own, of which another file leaves exactly the
 can. No write may fail, and no node may report a lack of room.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

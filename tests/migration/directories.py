@@ -39,7 +39,7 @@ RESOURCES = {"x86_64": [251, 237, 256, 279, 203, 314, 142, 144, 238, 141, 160], 
 class Directory:
     """Servers run in it one after the other, with the same flags. Moon has the name of `program`."""
 
-    def __init__(self, machine: Machine, program: str, *flags: object, copy_of: "Directory | None" = None) -> None:
+    def __init__(self, machine: Machine, program: str, *flags: object, copy_of: Directory | None = None) -> None:
         self.machine, self.port = machine, next(PORTS)
         self.path = machine.directory / str(self.port)
         self.path.mkdir()

@@ -63,7 +63,7 @@ class Certificate:
 class CpuClock:
     """Measures the CPU time of a server from now on, without snapshots. Those fall on rows by chance."""
 
-    def __init__(self, side: "Side") -> None:
+    def __init__(self, side: Side) -> None:
         self.cpu_time = usage.CpuTime(side.node.pid)
 
     def seconds(self) -> float:
