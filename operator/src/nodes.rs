@@ -9,6 +9,9 @@ use reqwest::StatusCode;
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 use tokio::process::Command;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::cluster::{Cluster, HTTP_PORT};
 use crate::error::Error;
@@ -37,6 +40,21 @@ pub struct Credentials {
 impl Credentials {
     /// The keys of the TLS Secret.
     pub const TLS_FILES: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
+
+    /// The configuration of a client that trusts only the authorities of the cluster.
+    pub fn client_tls(&self) -> ClientConfig {
+        let mut roots = RootCertStore::empty();
+        if let Some([authorities, ..]) = &self.tls {
+            roots.add_parsable_certificates(CertificateDer::pem_slice_iter(authorities).flatten());
+        }
+        #[expect(deprecated, reason = "the client for Kubernetes uses ring, too")]
+        let provider = tokio_rustls::rustls::crypto::ring::default_provider();
+        ClientConfig::builder_with_provider(provider.into())
+            .with_safe_default_protocol_versions()
+            .expect("ring has the ciphers of these versions")
+            .with_root_certificates(roots)
+            .with_no_client_auth()
+    }
 
     /// The flags with which `kvctl` logs in, if the files are in `directory`.
     pub fn flags(cluster: &Cluster<'_>, directory: &str) -> Vec<String> {
@@ -112,16 +130,12 @@ impl<'a> Nodes<'a> {
     fn client(&self, address: IpAddr) -> reqwest::Result<reqwest::Client> {
         // The certificate has the name of the cluster, and the pod is reached without DNS.
         let host = self.cluster.tls_name();
-        let mut client = reqwest::Client::builder()
+        reqwest::Client::builder()
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
-            .resolve(&host, SocketAddr::new(address, HTTP_PORT));
-        if let Some([authorities, ..]) = &self.credentials.tls {
-            for authority in reqwest::Certificate::from_pem_bundle(authorities)? {
-                client = client.add_root_certificate(authority);
-            }
-        }
-        client.build()
+            .resolve(&host, SocketAddr::new(address, HTTP_PORT))
+            .tls_backend_preconfigured(self.credentials.client_tls())
+            .build()
     }
 
     /// Runs `kvctl --json` with the words of `command`, and returns what it prints.

@@ -13,9 +13,7 @@ use ring::digest::{SHA256, digest};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::apply::{entry, read_secret};
 use crate::cluster::{Cluster, REDIS_PORT, hex};
@@ -157,18 +155,10 @@ async fn connect(
     let stream = TcpStream::connect((address, REDIS_PORT)).await?;
     let mut store = match &credentials.tls {
         None => client(stream).await?,
-        Some([authorities, ..]) => {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(CertificateDer::pem_slice_iter(authorities).flatten());
-            #[allow(deprecated, reason = "the clients for Kubernetes and HTTP use ring, too")]
-            #[expect(deprecated, reason = "ring has no post-quantum algorithms: see docs/internals/decisions.md")]
-            let provider = tokio_rustls::rustls::crypto::ring::default_provider();
-            let config = ClientConfig::builder_with_provider(Arc::new(provider))
-                .with_safe_default_protocol_versions()?
-                .with_root_certificates(roots)
-                .with_no_client_auth();
+        Some(_) => {
             let name = ServerName::try_from(cluster.tls_name())?;
-            client(TlsConnector::from(Arc::new(config)).connect(name, stream).await?).await?
+            client(TlsConnector::from(Arc::new(credentials.client_tls())).connect(name, stream).await?)
+                .await?
         }
     };
     cmd("AUTH").arg(first_line(&credentials.password)).exec_async(&mut store).await?;
