@@ -33,14 +33,11 @@ pub fn named_server() -> Option<PathBuf> {
     Some(path)
 }
 
-/// The folder of the built programs: the test executable is `target/<profile>/deps/<name>-<hash>`.
+/// The folder of the built programs, `target/<profile>`. Cargo puts tests into its folder `build`.
 pub fn program_folder() -> PathBuf {
     let executable = std::env::current_exe().expect("the path of the running test is known");
-    executable
-        .parent()
-        .and_then(Path::parent)
-        .expect("cargo puts tests below the profile's folder")
-        .to_owned()
+    let build = executable.ancestors().find(|folder| folder.ends_with("build"));
+    build.and_then(Path::parent).expect("cargo puts tests below the profile's folder").to_owned()
 }
 
 /// The root of the workspace.

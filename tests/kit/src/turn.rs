@@ -23,9 +23,9 @@ pub fn take_turn() {
 }
 
 fn lock_a_file() -> File {
-    let test = std::env::current_exe().expect("the path of the running test is known");
+    let folder = crate::program::program_folder();
     let open = |turn| {
-        let path = test.with_file_name(format!("moon-turn-{turn}.lock"));
+        let path = folder.join(format!("moon-turn-{turn}.lock"));
         File::create(&path).unwrap_or_else(|error| panic!("cannot create {}: {error}", path.display()))
     };
     let mut files: Vec<File> = (0..TURNS).map(open).collect();

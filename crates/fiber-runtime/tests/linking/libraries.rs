@@ -61,7 +61,7 @@ fn compile(command: &mut Command, output: &Path) -> PathBuf {
 }
 
 fn c_library(directory: &Path) -> PathBuf {
-    let mut cc = Command::new("cc");
+    let mut cc = c_compiler();
     compile(
         cc.args(["-shared", "-fPIC", "-O1", "-fno-stack-clash-protection"]).arg(source("c_library.c")),
         &directory.join("c_library.so"),
@@ -122,7 +122,7 @@ fn a_c_library_opened_at_run_time_parks_the_fibers_that_call_it() {
 #[test]
 fn no_fiber_gets_a_library_whose_constructor_still_waits() {
     let directory = tempfile::tempdir().unwrap();
-    let mut cc = Command::new("cc");
+    let mut cc = c_compiler();
     cc.args(["-shared", "-fPIC"]).arg(source("slow_constructor.c"));
     let path = compile(&mut cc, &directory.path().join("slow.so"));
     let name = CString::new(path.as_os_str().as_bytes()).unwrap();
@@ -171,10 +171,19 @@ fn large_frames_of_c_code_end_in_the_guard_of_a_large_stack() {
     assert!(said.contains("fiber 'deep' (#") && said.contains("overflowed its stack of 256 KiB"), "{said}");
 }
 
-/// The example of that name, beside the directory of this test's program.
+fn c_compiler() -> Command {
+    let mut cc = Command::new("cc");
+    cc.arg("-std=gnu23");
+    cc
+}
+
+/// The example of that name, in the folder of this test's profile.
 fn runtime_in_library() -> Option<PathBuf> {
     let program = std::env::current_exe().unwrap();
-    let library = program.parent()?.parent()?.join("examples/libruntime_in_library.so");
+    let library = program
+        .ancestors()
+        .find(|it| it.ends_with("build"))?
+        .with_file_name("examples/libruntime_in_library.so");
     if !library.exists() {
         println!(
             "skipped: {} was not built (cargo test builds it, cargo test --test does not)",
@@ -188,7 +197,7 @@ fn runtime_in_library() -> Option<PathBuf> {
 fn ask_host(preload: &OsStr) -> Option<String> {
     let library = runtime_in_library()?;
     let directory = tempfile::tempdir().unwrap();
-    let mut cc = Command::new("cc");
+    let mut cc = c_compiler();
     let host = compile(cc.arg(source("host.c")).arg("-ldl"), &directory.path().join("host"));
     let mut run = Command::new(host);
     if !preload.is_empty() {

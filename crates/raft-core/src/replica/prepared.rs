@@ -1,7 +1,7 @@
 //! `Prepared`: a node whose directory is read. It starts the threads and fibers of a replica.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fiber_rpc::trace::SpanSink;
@@ -308,6 +308,8 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
         if let Some(observer) = &config.observer {
             show_start(&**observer, restored.clone(), &backlog)?;
         }
+        // A snapshot of the leader may replace the log before any entry is applied.
+        shared.wants_history.store(machine.wants_history(), Ordering::Relaxed);
         let owner = Owner::new(parts, restored)?;
 
         start_log(wal, wal_inbox, events.clone(), shared)?;

@@ -12,7 +12,7 @@ mod exchange;
 pub(crate) use exchange::{
     Function, Parking, Private, exiting_thread, found, give_copied_handle, handle_of_thread,
     has_copied_handle, is_private, is_queue_node, keep, keep_copied_handle, queue_lock_functions,
-    rayon_search_functions, rayon_sleep_functions, thread_owns_a_lock,
+    rayon_search_functions, rayon_sleep_functions, thread_owns_a_lock, with_spare_handle,
 };
 #[cfg(feature = "sim-std")]
 pub(crate) use exchange::{begin_thread, can_begin_thread};

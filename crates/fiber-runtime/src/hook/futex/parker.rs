@@ -24,13 +24,16 @@
 //! `std::thread::scope` and crossbeam-channel wait by `park`.
 //!
 //! # Which word it is
-//! The word is in the thread's handle, if that handle is known. Otherwise the wait looks like any
-//! other except for its expected value, and a lock may expect that value, too. So when a thread
-//! that drives a worker first waits for that value, it is made to park once with a timeout of zero,
-//! and the word for which it then waits is noted. That also works inside `park`: the first attempt
-//! finds the word at `PARKED - 1` and gives up without waiting, which leaves it at 0, and the
-//! second attempt waits. One of the attempts may consume an `unpark` that arrives meanwhile. To
-//! make up for that, the thread's next `park` returns spuriously, as it is allowed to.
+//! The wait looks like any other except for its expected value, and a lock may expect that value,
+//! too. The word's place in the handle depends on the release of `std`. So when a thread that
+//! drives a worker first waits for that value, it is made to park once with a timeout of zero and a
+//! spare handle, and the offset of the word for which it then waits is noted.
+//!
+//! If the handle is not known, the thread parks with its only one, and the word's address is noted.
+//! That also works inside `park`: the first attempt finds the word at `PARKED - 1` and gives up
+//! without waiting, which leaves it at 0, and the second attempt waits. One of the attempts may
+//! consume an `unpark` that arrives meanwhile. To make up for that, the thread's next `park`
+//! returns spuriously, as it is allowed to.
 //!
 //! A library with a `std` of its own (a `cdylib` that was loaded) has parkers of its own, which are
 //! not known here.
@@ -52,6 +55,7 @@ enum Parker {
     Unknown,
     /// The thread is being made to park, to find its word.
     Sought,
+    /// The word's [`offset`].
     At(usize),
 }
 
@@ -64,7 +68,7 @@ thread_local! {
 pub(super) enum Reason {
     /// The thread is in `std::thread::park`.
     Parks,
-    /// The thread is being made to park, to find the word for which it waits.
+    /// The thread is being made to park, to find the word for which it waits. The wait times out.
     Sought,
     /// The word is that of a lock.
     Lock,
@@ -73,36 +77,39 @@ pub(super) enum Reason {
 /// Why the calling thread is about to wait for `word` while it is [`PARKED`].
 #[cold]
 pub(super) fn reason(word: usize) -> Reason {
-    if let Some(handle) = thread_locals::handle_of_thread() {
-        return if handle.contains(&word) { Reason::Parks } else { Reason::Lock };
-    }
-    let address = match PARKER.get() {
-        Parker::At(address) => address,
+    let of_park = match PARKER.get() {
+        Parker::At(offset) => Some(offset),
         Parker::Sought => {
-            PARKER.set(Parker::At(word));
+            PARKER.set(Parker::At(offset(word)));
             return Reason::Sought;
         }
-        // If all attempts fail, the wait blocks the thread.
-        Parker::Unknown => seek().unwrap_or(word),
+        Parker::Unknown => seek(),
     };
-    if address == word { Reason::Parks } else { Reason::Lock }
+    // If all attempts fail, the wait counts as `park`.
+    if of_park.is_none_or(|it| it == offset(word)) { Reason::Parks } else { Reason::Lock }
+}
+
+/// The distance of a word from the thread's handle, or its address if no handle is known.
+fn offset(word: usize) -> usize {
+    word.wrapping_sub(thread_locals::handle_of_thread().unwrap_or(0))
 }
 
 fn seek() -> Option<usize> {
     let errno = Errno::save();
     PARKER.set(Parker::Sought);
-    for _ in 0..ATTEMPTS {
-        // This call reaches `reason`, which notes the word. The timeout is zero, so it does not
-        // block.
-        std::thread::park_timeout(Duration::ZERO);
-        if PARKER.get() != Parker::Sought {
-            break;
+    let park = || {
+        for _ in (0..ATTEMPTS).take_while(|_| PARKER.get() == Parker::Sought) {
+            // This call reaches `reason`, which notes the word. It does not block.
+            std::thread::park_timeout(Duration::ZERO);
         }
+    };
+    if thread_locals::with_spare_handle(park).is_none() {
+        park();
+        std::thread::current().unpark();
     }
-    std::thread::current().unpark();
     let _: isize = errno.finish(Ok(0), 0);
     match PARKER.get() {
-        Parker::At(address) => Some(address),
+        Parker::At(offset) => Some(offset),
         Parker::Sought | Parker::Unknown => {
             PARKER.set(Parker::Unknown);
             None

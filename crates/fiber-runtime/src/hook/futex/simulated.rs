@@ -59,6 +59,9 @@ pub(super) fn parks_threads(sim: &SimState) -> bool {
 #[inline(never)]
 pub(super) unsafe fn wait(futex: &Futex) -> isize {
     let reason = if futex.expected == parker::PARKED { parker::reason(futex.word) } else { Reason::Lock };
+    if reason == Reason::Sought {
+        return plain(-(libc::ETIMEDOUT as isize));
+    }
     // SAFETY: the caller meets the conditions of each call.
     unsafe {
         if !may_suspend(futex, reason) {

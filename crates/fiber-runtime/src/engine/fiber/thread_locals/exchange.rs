@@ -90,7 +90,7 @@ mod rayon;
 use channel::Numbers;
 use handle::OwnHandle;
 pub(crate) use handle::{
-    Parking, give_copied_handle, handle_of_thread, has_copied_handle, keep_copied_handle,
+    Parking, give_copied_handle, handle_of_thread, has_copied_handle, keep_copied_handle, with_spare_handle,
 };
 #[cfg(feature = "sim-std")]
 pub(crate) use handle::{begin_thread, can_begin_thread};

@@ -32,7 +32,6 @@
 
 use std::cell::Cell;
 use std::ffi::{CString, c_char};
-use std::ops::Range;
 use std::ptr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, Thread};
@@ -49,8 +48,6 @@ const LONGEST: Duration = Duration::from_secs(1);
 /// wait.
 const SAME_WAIT: Duration = Duration::from_millis(1);
 
-/// The size of a handle's data, which are the name, the number, and the word that `park` waits for.
-const BYTES: usize = 32;
 /// The count of a handle's copies lies this many bytes before its data.
 const COUNT: usize = 2 * size_of::<usize>();
 /// Smaller values of the thread-local are not handles. They say that the thread has no handle yet,
@@ -198,10 +195,22 @@ fn copies(handle: *mut ()) -> usize {
     unsafe { (*count).load(Ordering::Relaxed) }
 }
 
-/// The addresses of the calling thread's handle, if they are known.
-pub(crate) fn handle_of_thread() -> Option<Range<usize>> {
-    let handle = Map::get()?.current()?.get().addr();
-    (handle >= FIRST).then_some(handle..handle + BYTES)
+/// The address of the calling thread's handle, if that is known.
+pub(crate) fn handle_of_thread() -> Option<usize> {
+    Some(Map::get()?.current()?.get().addr()).filter(|handle| *handle >= FIRST)
+}
+
+/// Runs `body`, which must not suspend, while the thread has a new handle without copies. Returns
+/// `None`, and runs nothing, if the thread's handle is not known.
+pub(crate) fn with_spare_handle(body: impl FnOnce()) -> Option<()> {
+    let map = Map::get().filter(|_| handle_of_thread().is_some())?;
+    let spare = OwnHandle::default();
+    spare.handle.set(map.current()?.replace(ptr::null_mut()));
+    drop(std_handle());
+    body();
+    spare.exchange(map);
+    spare.end(map);
+    Some(())
 }
 
 /// Lets the calling fiber keep the thread's handle if that handle has copies, because one of them
