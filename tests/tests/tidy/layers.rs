@@ -63,7 +63,12 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
     ),
     (
         "kv-values",
-        &[&["budget", "checksum", "clock", "contain", "double", "tunable"], &["gauge"], &["value"], &["rdb"]],
+        &[
+            &["budget", "checksum", "clock", "contain", "double", "float", "tunable"],
+            &["gauge"],
+            &["value"],
+            &["feed", "rdb"],
+        ],
     ),
     (
         "kv-store",

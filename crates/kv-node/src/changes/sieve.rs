@@ -26,6 +26,9 @@ const PRUNE_PERIOD: Duration = Duration::from_secs(1);
 /// The pause until the log shows an entry that the store has just published.
 pub(super) const PAUSE: Duration = Duration::from_micros(200);
 
+/// The pause after changes that no reader waits for. One read of the log then covers many commits.
+const REST: Duration = Duration::from_millis(5);
+
 #[derive(Default)]
 pub(super) struct Sieve(Mutex<Option<Sifting>>);
 
@@ -95,6 +98,7 @@ impl Sieve {
             let scanned = scanned.filter(|it| it.epoch.is_none() && !group.is_stopping());
             let mut state = self.0.lock();
             let sifting = state.as_mut().expect("only this fiber ends the sifting");
+            let runs = sifting.bells.len();
             let mut concerns_all = scanned.is_none();
             for change in turn::paced(scanned.iter().flat_map(|it| it.listing.iter())) {
                 concerns_all |= change.happening == Happening::Flushed;
@@ -115,9 +119,11 @@ impl Sieve {
             };
             passed = scanned.reached;
             sifting.passed = passed;
+            let was_in_vain = scanned.commands > 0 && sifting.bells.len() == runs;
             drop(state);
             match (scanned.has_more, is_ahead) {
                 (true, _) => fiber_runtime::yield_now(),
+                _ if was_in_vain => time::sleep(REST),
                 (false, true) => time::sleep(PAUSE),
                 (false, false) => drop(notified.wait_until(prune_at)),
             }

@@ -16,7 +16,7 @@ use crate::hook::symbols::Symbol;
 /// The libc functions that this file defines.
 pub(crate) const SYMBOLS: &[Symbol] = &[Symbol::new("syscall", syscall as *const ())];
 
-/// libc's `syscall` is variadic, and this one is not: it cannot know the number of arguments. On x86-64 and
+/// libc's `syscall` is variadic. This one cannot know the number of arguments. On x86-64 and
 /// aarch64 Linux integers and pointers are passed in the same places either way: six registers and
 /// the stack, or seven registers. What the caller has not passed is read all the same, as libc's
 /// own definition does, and handed on to a kernel that does not look at it. A 32-bit argument
