@@ -505,7 +505,7 @@ tests:
             exp_annotations:
               summary: The leader a delays writes for the disk of node 2
               description: The snapshots of that node are late, and its log would fill its disk. Give it a larger or faster disk.
-          - exp_labels: {severity: warning, job: kvserver, instance: b}
+          - exp_labels: {severity: warning, cause: memory, job: kvserver, instance: b}
             exp_annotations:
               summary: The leader b delays writes, because its memory grows too fast or is full
       - {eval_time: 12m, alertname: KvWritesDelayed}

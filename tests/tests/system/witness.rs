@@ -152,7 +152,8 @@ fn with_the_largest_values_a_witness_follows_starts_and_leads_within_its_memory(
     cluster.start_node(WITNESS);
     cluster.start_node(1 - leader);
     let keys = || cluster.status(1 - leader).map(|status| status.number("keys"));
-    wait_until("the data node to have all keys", TIMEOUT, || keys() == Some(14));
+    // The harness has written one.
+    wait_until("the data node to have all keys", TIMEOUT, || keys() == Some(15));
     let peaks = [following, peak_mib(&cluster)];
     println!("{peaks:?} MiB");
     assert!(peaks.iter().all(|peak| *peak <= MEMORY_MIB), "{peaks:?} MiB");

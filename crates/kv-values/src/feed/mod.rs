@@ -5,8 +5,8 @@
 //! ```
 //!
 //! The meaning of some effects depends on the state: an edit may empty its key, and keys expire
-//! without any effect. While a cluster has readers, its leader adds [details](detail) to each entry.
-//! So a reader needs nothing but the entry.
+//! without any effect. While a cluster has readers, its leader adds [details](detail) to each
+//! entry. So a reader needs nothing but the entry.
 
 pub mod commands;
 pub mod detail;

@@ -185,7 +185,7 @@ groups:
       - alert: KvWritesDelayed
         expr: rate(kv_memory_throttled_writes_total[2m]) > 0 and on (job, instance) kv_raft_is_leader == 1
         for: 3m
-        labels: {severity: warning}
+        labels: {severity: warning, cause: memory}
         annotations:
           summary: "The leader {{ $labels.instance }} delays writes, because its memory grows too fast or is full"
 

@@ -121,7 +121,8 @@ fn changes_leave_after_the_retention_and_none_are_kept_when_the_readers_have_lef
 #[test]
 fn changes_stay_within_their_share_of_the_disk_and_stop_no_write() {
     const CAPACITY: usize = 8 << 20;
-    scenario(short_log(""), |cluster| {
+    // The default of `trailing_bytes` is more than this disk.
+    scenario(short_log("trailing_bytes=256KiB"), |cluster| {
         cluster.machines().iter().for_each(|machine| machine.disk().set_capacity(Some(CAPACITY as u64)));
         let leader = cluster.leader(0);
         let mut client = leader.connect();

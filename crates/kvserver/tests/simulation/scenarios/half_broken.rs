@@ -225,13 +225,13 @@ fn a_value_that_takes_half_a_minute_on_all_links_causes_no_election() {
         let before = term(cluster);
         cluster.members(0).iter().for_each(|node| defects::narrow(cluster, node, Direction::Out, 20_000));
         let value = String::from_iter((0..40_000).map(|_| format!("{:016x}", fiber_runtime::random())));
-        let (began, last) = (time::now(), leader.status().unwrap().last_log_index);
+        let (began, bytes) = (time::now(), value.len() as u64);
         let mut client = leader.connect();
         client.send(&format!("SET large {value}"));
         within(60 * SECOND, || {
-            (other.status().unwrap().applied_index > last).then_some(()).ok_or("it travels".to_owned())
+            (other.status().unwrap().live_bytes > bytes).then_some(()).ok_or("it travels".to_owned())
         });
-        assert!(time::now() - began > 30 * SECOND);
+        assert!(time::now() - began > 30 * SECOND, "{:?}", time::now() - began);
         assert!(longest_pause(other, BOUND) < BOUND);
         assert_eq!(term(cluster), before);
     });
