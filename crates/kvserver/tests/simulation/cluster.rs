@@ -269,6 +269,20 @@ impl Cluster {
         within(self.settle_time(), || self.machines().iter().filter(|it| it.is_member()).try_for_each(check));
     }
 
+    /// Waits until all data members have applied what is committed now. A node that has just thawed
+    /// is ready before it learns that it must load a snapshot.
+    #[track_caller]
+    pub(crate) fn await_catch_up(&self) {
+        for shard in 0..self.layout.shards {
+            let statuses = || self.data_members(shard).into_iter().filter_map(|machine| machine.status());
+            let committed = statuses().map(|status| status.commit_index).max().unwrap_or(0);
+            within(self.settle_time(), || {
+                let late = statuses().find(|status| status.applied_index < committed);
+                late.map_or(Ok(()), |status| Err(format!("node {} of shard {shard} is behind", status.id)))
+            });
+        }
+    }
+
     /// Sets the latency between a machine and all others.
     pub(crate) fn set_latency(&self, machine: &Machine, latency: &RangeInclusive<Duration>) {
         self.links_of(machine, |from, to| network::set_link_latency(&from.host, &to.host, latency.clone()));

@@ -94,6 +94,7 @@ impl Run {
 
     fn end_after_calm(&self) {
         self.cluster.await_health();
+        self.cluster.await_catch_up();
         self.cluster.await_moves();
         time::sleep(CALM_TIME);
         self.ended.lock(|ended| *ended = Some(trace::now()));
