@@ -43,6 +43,7 @@ pub use reading::Reading;
 pub use source::ChangeSource;
 use source::{Answer, Query, Question, Start};
 
+use crate::group::LogPoint;
 use crate::peers::connections::Peers;
 use crate::shards::Shards;
 use crate::topology::replica_sets::Topology;
@@ -235,12 +236,17 @@ impl ChangeFeed {
         let first = random::below(answers.len().max(1));
         answers.rotate_left(first);
         let mut refusal = None;
+        let transit = step.cursor.transit.clone();
         for answer in answers {
             match answer {
                 Ok((answer, listing)) => step.take(answer, listing, count),
                 Err(error) if error.is_transient() => refusal = Some(error),
                 Err(error) => return Err(error),
             }
+        }
+        if step.cursor.transit != transit {
+            // The target of a move may go on now, also if it has just answered that it cannot.
+            step.behind = step.cursor.read_shards().collect();
         }
         refusal.filter(|_| step.changes.is_empty()).map_or(Ok(step), Err)
     }
@@ -312,15 +318,28 @@ impl ChangeFeed {
             let mut is_gone = false;
             let mut may_pass = false;
             let mut is_busy = false;
+            let mut farthest = None;
             for answer in here.into_iter().chain(others.map(|address| self.call(&address, question))) {
                 match answer {
                     Some((Answer::Gone, _)) => is_gone = true,
+                    Some((Answer::GoneFrom(next), _)) => {
+                        is_gone = true;
+                        farthest = farthest.max(Some(next));
+                    }
                     Some((Answer::Busy, _)) => is_busy = true,
                     Some((Answer::Lost(reason), _)) => return gone(&reason),
                     Some((Answer::Repaired, _)) => return gone("a shard was repaired"),
                     Some((Answer::OtherCluster, _)) => return Err(FeedError::OtherCluster),
                     Some(answer) => return Ok(answer),
                     None => may_pass = true,
+                }
+            }
+            // One node may have the log up to a snapshot, and another one only the log after it.
+            if let (Question::Changes(query), Some(next)) = (question, farthest) {
+                let mut later = query.clone();
+                later.position.point = LogPoint { next, name: 0, ..query.position.point };
+                if later.position != query.position {
+                    return self.ask(shard, &Question::Changes(later), deadline);
                 }
             }
             let is_late = time::now() >= deadline || group.is_stopping();
@@ -420,9 +439,6 @@ impl Step {
         self.cursor.advance(reached, boundary);
         if !has_more {
             self.behind.remove(&reached.shard);
-        } else if boundary.is_some() {
-            // The target of a move may go on now.
-            self.behind = self.cursor.read_shards().collect();
         }
     }
 }

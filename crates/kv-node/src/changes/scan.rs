@@ -18,6 +18,8 @@ const SCANNED_BYTES: usize = 1 << 20;
 pub(super) enum Missing {
     /// It does not have them. Another node may.
     Here,
+    /// It has no wanted change before this entry, and lacks the entry. Another node may have it.
+    From(Index),
     /// No node has them. The text says why.
     Everywhere(&'static str),
     /// It cannot answer now.
@@ -68,7 +70,7 @@ pub(super) fn scan(
     let mut missing = None;
     while next < end && !scanned.has_more {
         let Some(entries) = group.entries_from(next)? else {
-            missing = Some(Missing::Here);
+            missing = Some(Missing::From(next));
             break;
         };
         let mut last = None;

@@ -85,6 +85,8 @@ pub(super) enum Answer {
     },
     /// This node does not have the next changes. Another one may.
     Gone,
+    /// This node knows the cursor, has no wanted change before this entry, and lacks the entry.
+    GoneFrom(u64),
     /// No node has them. The text says why.
     Lost(String),
     /// This node serves its limit of first copies.
@@ -153,6 +155,7 @@ impl ChangeSource {
         };
         result.or_else(|missing| match missing {
             Missing::Here => Ok(alone(Answer::Gone)),
+            Missing::From(next) => Ok(alone(Answer::GoneFrom(next))),
             Missing::Everywhere(reason) => Ok(alone(Answer::Lost(reason.to_owned()))),
             Missing::Now(reason) => Err(reason),
         })
