@@ -24,6 +24,7 @@ mod sieve;
 mod source;
 pub mod wire;
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -314,12 +315,14 @@ impl ChangeFeed {
         loop {
             let routes = group.store.routes();
             let here = self.is_own(shard).then(|| self.source.answer(question).ok());
-            let others = std::iter::once_with(|| self.addresses(shard).0).flatten();
+            // One view says which nodes are asked, and whether another one is down.
+            let nodes = LazyCell::new(|| self.addresses(shard));
+            let others = std::iter::once_with(|| &nodes.0).flatten();
             let mut is_gone = false;
             let mut may_pass = false;
             let mut is_busy = false;
             let mut farthest = None;
-            for answer in here.into_iter().chain(others.map(|address| self.call(&address, question))) {
+            for answer in here.into_iter().chain(others.map(|address| self.call(address, question))) {
                 match answer {
                     Some((Answer::Gone, _)) => is_gone = true,
                     Some((Answer::GoneFrom(next), _)) => {
@@ -352,9 +355,7 @@ impl ChangeFeed {
                     Some(Position { copy: 1.., .. }) => gone(
                         "the first copy has ended: its node has stopped, it had no call for a minute, or this is not its last cursor",
                     ),
-                    Some(it) if it.point.time > oldest && self.addresses(shard).1 => {
-                        Err(FeedError::AtDownNode)
-                    }
+                    Some(it) if it.point.time > oldest && nodes.1 => Err(FeedError::AtDownNode),
                     Some(_) => gone("the changes after this cursor are no longer kept"),
                 };
             }
