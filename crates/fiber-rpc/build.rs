@@ -10,8 +10,9 @@ fn main() -> Result<(), fiber_rpc_build::Error> {
         "proto/files.proto",
         "proto/friend.proto",
         "proto/notary.proto",
+        "proto/words.proto",
     ];
-    let built_in = ["proto/diagnostics.proto", "proto/reflection.proto"];
+    let built_in = ["proto/diagnostics.proto", "proto/grpc/health/v1/health.proto", "proto/reflection.proto"];
     let tests = ["proto/collisions.proto", "proto/collisions_more.proto"];
     fiber_rpc_build::compile(&[&examples[..], &built_in, &tests].concat(), &["proto"])
 }

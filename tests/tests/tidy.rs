@@ -422,6 +422,8 @@ fn libraries_that_park_threads_stay_out() {
     for folder in ours {
         let mut left = needs(folder);
         assert!(!left.is_empty(), "{folder} depends on nothing");
+        // The feature `grpc` uses tokio's traits for I/O, and none of its runtime.
+        left.retain(|need| folder != "crates/fiber-rpc" || !["h2", "tokio"].contains(&need.as_str()));
         let mut reached = BTreeSet::new();
         while let Some(package) = left.pop() {
             let Some(needs) = packages.get(&package) else { panic!("Cargo.lock has no {package}") };

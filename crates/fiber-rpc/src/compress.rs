@@ -1,4 +1,4 @@
-//! Compression of payloads: LZ4 blocks and Zstandard frames, with the original size beside them.
+//! Compression of payloads: LZ4 blocks, Zstandard frames and gzip, with the original size.
 //!
 //! The original size comes from the peer. So it is checked against the limit of a message before
 //! memory is taken, and the decompressed payload must have exactly this size.
@@ -25,15 +25,22 @@ pub enum Compression {
     Lz4,
     /// Zstandard: slower, smaller. Without the feature `zstd` nothing is compressed instead.
     Zstd,
+    /// gzip: the only one that gRPC has. With the native protocol nothing is compressed instead.
+    Gzip,
 }
 
 impl Compression {
     /// All methods, none included.
-    pub const ALL: [Compression; 3] = [Compression::None, Compression::Lz4, Compression::Zstd];
+    pub const ALL: [Compression; 4] =
+        [Compression::None, Compression::Lz4, Compression::Zstd, Compression::Gzip];
 
-    /// Whether this program was built with the method.
-    pub(crate) const fn is_built_in(self) -> bool {
-        cfg!(feature = "zstd") || !matches!(self, Compression::Zstd)
+    /// Whether the native protocol of this program has the method.
+    pub(crate) const fn is_native(self) -> bool {
+        match self {
+            Compression::None | Compression::Lz4 => true,
+            Compression::Zstd => cfg!(feature = "zstd"),
+            Compression::Gzip => false,
+        }
     }
 
     /// The number in the frame header.
@@ -42,6 +49,7 @@ impl Compression {
             Compression::None => 0,
             Compression::Lz4 => 1,
             Compression::Zstd => 2,
+            Compression::Gzip => 3,
         }
     }
 
@@ -51,6 +59,7 @@ impl Compression {
             0 => Compression::None,
             1 => Compression::Lz4,
             2 => Compression::Zstd,
+            3 => Compression::Gzip,
             _ => return None,
         })
     }
@@ -79,6 +88,10 @@ pub(crate) fn pack(way: Compression, payload: &[u8]) -> Option<Bytes> {
         Compression::Zstd => zstd::bulk::compress(payload, ZSTD_LEVEL).ok()?,
         #[cfg(not(feature = "zstd"))]
         Compression::Zstd => return None,
+        #[cfg(feature = "grpc")]
+        Compression::Gzip => pack_gzip(payload).ok()?,
+        #[cfg(not(feature = "grpc"))]
+        Compression::Gzip => return None,
     };
     (packed.len() < payload.len()).then(|| packed.into())
 }
@@ -104,6 +117,10 @@ pub(crate) fn unpack(number: u32, packed: &[u8], size: u64, limit: usize) -> Res
         Compression::Zstd => unpack_zstd(packed, expected),
         #[cfg(not(feature = "zstd"))]
         Compression::Zstd => return Err(UnpackError::Unknown { number }),
+        #[cfg(feature = "grpc")]
+        Compression::Gzip => unpack_gzip(packed, expected),
+        #[cfg(not(feature = "grpc"))]
+        Compression::Gzip => return Err(UnpackError::Unknown { number }),
     };
     match payload.map_err(UnpackError::Damaged)? {
         payload if payload.len() == expected => Ok(payload.into()),
@@ -128,6 +145,24 @@ fn unpack_zstd(packed: &[u8], expected: usize) -> Result<Vec<u8>, Cow<'static, s
     Ok(payload)
 }
 
+#[cfg(feature = "grpc")]
+fn pack_gzip(payload: &[u8]) -> std::io::Result<Vec<u8>> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
+    std::io::Write::write_all(&mut encoder, payload)?;
+    encoder.finish()
+}
+
+/// Memory grows with the output, and never beyond the announced size.
+#[cfg(feature = "grpc")]
+fn unpack_gzip(packed: &[u8], expected: usize) -> Result<Vec<u8>, Cow<'static, str>> {
+    use std::io::Read;
+
+    let mut payload = Vec::new();
+    let mut decoder = flate2::bufread::MultiGzDecoder::new(packed).take(expected as u64 + 1);
+    decoder.read_to_end(&mut payload).map_err(|error| error.to_string())?;
+    Ok(payload)
+}
+
 #[cfg(test)]
 mod tests {
     use fiber_runtime::sim::SplitMix64;
@@ -140,7 +175,7 @@ mod tests {
 
     #[test]
     fn every_compression_returns_the_original_bytes() {
-        for way in [Compression::Lz4, Compression::Zstd] {
+        for way in [Compression::Lz4, Compression::Zstd, Compression::Gzip] {
             for len in [MIN_COMPRESSED, 5000, 3 << 20] {
                 let original = text(len);
                 let packed = pack(way, &original).expect("text becomes smaller");
@@ -162,7 +197,7 @@ mod tests {
 
     #[test]
     fn size_is_checked_before_memory_is_taken_and_must_be_exact() {
-        for way in [Compression::Lz4, Compression::Zstd] {
+        for way in [Compression::Lz4, Compression::Zstd, Compression::Gzip] {
             let packed = pack(way, &text(5000)).unwrap();
             let unpack = |size, limit| unpack(way.to_wire(), &packed, size, limit);
             assert_eq!(unpack(5000, 4999), Err(UnpackError::TooLarge { size: 5000, limit: 4999 }));
@@ -176,7 +211,7 @@ mod tests {
 
     #[test]
     fn damaged_bytes_are_an_error_or_other_bytes_but_nothing_worse() {
-        for way in [Compression::Lz4, Compression::Zstd] {
+        for way in [Compression::Lz4, Compression::Zstd, Compression::Gzip] {
             let packed = pack(way, &text(2000)).unwrap();
             for bit in 0..packed.len() * 8 {
                 let mut damaged = packed.to_vec();

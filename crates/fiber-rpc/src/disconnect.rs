@@ -22,6 +22,15 @@ pub(crate) enum Disconnect {
     Write(io::Error),
     #[error("{0}")]
     Frame(#[from] FrameError),
+    #[cfg(feature = "grpc")]
+    #[error("HTTP/2: {0}")]
+    Http2(h2::Error),
+    #[cfg(feature = "grpc")]
+    #[error("its answer is not HTTP/2: does it speak gRPC, and does it expect TLS?")]
+    NotHttp2,
+    #[cfg(feature = "grpc")]
+    #[error("the peer has reset too many streams before their calls began")]
+    Resets,
     #[error("the peer speaks {0}, not this protocol")]
     OtherProtocol(&'static str),
     #[error("{0}")]

@@ -127,6 +127,12 @@ pub enum NotSent {
     /// The balancer has no peers. The error's `peer` is 0.0.0.0:0.
     #[error("there is no peer to call")]
     NoPeers,
+    /// gRPC cannot carry this call: it is one-way, or HTTP does not allow its names or metadata.
+    #[error("{cause}")]
+    Unsupported {
+        /// What cannot be carried.
+        cause: Arc<str>,
+    },
 }
 
 /// Why a call that was sent has no answer.
@@ -140,6 +146,12 @@ pub enum Unknown {
     #[error("connection lost: {cause}")]
     ConnectionLost {
         /// What ended it.
+        cause: Arc<str>,
+    },
+    /// The HTTP/2 stream of a gRPC call ended without a status. The connection goes on.
+    #[error("the stream was reset: {cause}")]
+    Reset {
+        /// The error of HTTP/2.
         cause: Arc<str>,
     },
     /// The reply is larger than this side accepts.

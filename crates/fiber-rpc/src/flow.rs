@@ -90,20 +90,27 @@ impl<E: Clone> StreamCore<E> {
     /// Adds a message that arrived. Messages after the end are dropped.
     pub(crate) fn deliver(&self, message: Message) -> Result<Delivered, Overdrawn> {
         let message = message.compact();
-        let cost = cost(message.payload.len());
         self.state.update_if(|state| {
-            // The peer may begin a message while it has any credit.
-            if state.held + state.taken >= self.window.max(1) && !state.over {
+            if !state.has_room(self.window) {
                 return (Err(Overdrawn), false);
             }
-            if state.end.is_some() {
-                state.taken += cost;
-                return (Ok(Delivered::Dropped(state.due(self.window / 2))), false);
-            }
-            state.held += cost;
-            state.queue.push_back(message);
-            (Ok(Delivered::Kept), true)
+            let is_kept = state.end.is_none();
+            (Ok(state.add(message, self.window)), is_kept)
         })
+    }
+
+    /// As [`deliver`](Self::deliver), also beyond the window.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn deliver_anyway(&self, message: Message) -> Delivered {
+        let message = message.compact();
+        self.state.update(|state| state.add(message, self.window))
+    }
+
+    /// Whether [`deliver`](Self::deliver) would take a message. If not, a later
+    /// [`receive`](Self::receive) returns credit to grant.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn has_room(&self) -> bool {
+        self.state.read(|state| state.has_room(self.window))
     }
 
     /// Called when the peer grants more credit.
@@ -117,6 +124,16 @@ impl<E: Clone> StreamCore<E> {
         self.state.update(|state| {
             state.end.get_or_insert(Ok(()));
             state.over |= over;
+        });
+    }
+
+    /// Ends both directions with an error, which the user receives after the waiting messages.
+    pub(crate) fn finish_with(&self, error: E) {
+        self.state.update(|state| {
+            if !state.over {
+                state.end = Some(Err(error));
+                state.over = true;
+            }
         });
     }
 
@@ -196,6 +213,22 @@ impl<E: Clone> StreamCore<E> {
 }
 
 impl<E: Clone> State<E> {
+    /// The peer may begin a message while it has any credit.
+    fn has_room(&self, window: u64) -> bool {
+        self.held + self.taken < window.max(1) || self.over
+    }
+
+    fn add(&mut self, message: Message, window: u64) -> Delivered {
+        let cost = cost(message.payload.len());
+        if self.end.is_some() {
+            self.taken += cost;
+            return Delivered::Dropped(self.due(window / 2));
+        }
+        self.held += cost;
+        self.queue.push_back(message);
+        Delivered::Kept
+    }
+
     /// Returns the credit to grant again if it is at least `least`, unless the sender has ended the
     /// call.
     fn due(&mut self, least: u64) -> Option<u64> {
@@ -283,6 +316,13 @@ impl ConnectionFlow {
     /// Called when the connection has ended: all waits for credit end.
     pub(crate) fn close(&self) {
         self.credit.update(|shared| shared.closed = true);
+    }
+
+    /// Whether [`arrive`](Self::arrive) would take a message. If not, a later [`take`](Self::take)
+    /// returns credit to grant.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn has_room(&self) -> bool {
+        self.held.load(Ordering::Relaxed) < self.window.max(1)
     }
 
     /// Called when a message begins to arrive.

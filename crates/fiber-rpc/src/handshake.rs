@@ -90,9 +90,25 @@ pub(crate) struct Peer {
     pub(crate) max_message: usize,
     pub(crate) windows: Windows,
     compressions: u32,
+    /// Whether a gRPC session serves the connection.
+    pub(crate) is_grpc: bool,
 }
 
 impl Peer {
+    /// Makes the stand-in for the greeting of a gRPC peer, which states no limits of messages. So
+    /// those of this side apply, and `windows` bound the messages that wait for the peer.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn grpc(limits: FrameLimits, windows: Windows) -> Peer {
+        Peer {
+            max_header: limits.max_header,
+            // h2 takes less than 2 GiB at once, and a message has a prefix of 5 bytes.
+            max_message: limits.max_payload.min(i32::MAX as usize - 5),
+            windows,
+            compressions: 1 << Compression::Gzip.to_wire(),
+            is_grpc: true,
+        }
+    }
+
     /// Whether both sides can decompress this format.
     pub(crate) fn can_undo(&self, compression: Compression) -> bool {
         compression == Compression::None || self.compressions & (1 << compression.to_wire()) != 0
@@ -162,12 +178,13 @@ pub(crate) fn accept(frame: &Frame) -> Result<Peer, Rejection> {
         windows: Windows { stream: hello.stream_window, connection: hello.connection_window },
         // A request that names a compression also asks for it in the replies.
         compressions: hello.compressions & own_compressions(),
+        is_grpc: false,
     })
 }
 
 /// Returns a bit for each compression that this program was built with.
 fn own_compressions() -> u32 {
-    Compression::ALL.iter().filter(|way| way.is_built_in()).fold(0, |bits, way| bits | 1 << way.to_wire())
+    Compression::ALL.iter().filter(|way| way.is_native()).fold(0, |bits, way| bits | 1 << way.to_wire())
 }
 
 fn size(bytes: u64) -> usize {

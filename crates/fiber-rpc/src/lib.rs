@@ -15,6 +15,7 @@
 //! | [`balance`] | one caller over several peers |
 //! | [`handshake`], [`stream`] | the start of a connection; calls with many messages |
 //! | [`health`], [`backoff`] | whether the peer is alive (a pure state machine), and when to reconnect |
+//! | `grpc` | with the feature `grpc`: HTTP/2 as a second wire below the same calls |
 //! | [`pool`] | channels by peer |
 //! | [`server`] | accept, decode, dispatch, reply; limits |
 //! | [`service`], [`typed`] | the methods of a server; messages instead of bytes |
@@ -81,6 +82,8 @@ pub mod error;
 mod flow;
 pub mod frame;
 mod frame_io;
+#[cfg(feature = "grpc")]
+mod grpc;
 pub mod handshake;
 pub mod health;
 pub mod intercept;
@@ -111,8 +114,8 @@ pub use bytes::Bytes;
 pub use balance::{BalanceConfig, Balanced, OutlierConfig, PeerStats, Policy};
 pub use call::{CallOptions, Caller, Readiness, Reply, Request};
 pub use channel::{
-    Channel, ChannelConfig, ChannelStats, ClientStream, Login, LoginCalls, StateChange, StateChanges,
-    StreamEnd, StreamReceiver, StreamSender,
+    Channel, ChannelConfig, ChannelStats, ClientStream, Login, LoginCalls, Protocol, StateChange,
+    StateChanges, StreamEnd, StreamReceiver, StreamSender,
 };
 pub use client::{
     Batch, BatchError, BudgetConfig, Hedge, HedgeConfig, HedgeDelay, HedgeStats, PendingCall, PendingMessage,

@@ -75,6 +75,11 @@ impl Metadata {
         self.entries.iter().map(bytes).sum()
     }
 
+    #[cfg(feature = "grpc")]
+    pub(crate) fn into_entries(self) -> Vec<MetadataEntry> {
+        self.entries
+    }
+
     pub(crate) fn entries(&self) -> &[MetadataEntry] {
         &self.entries
     }

@@ -70,6 +70,8 @@ struct State<T> {
     writer_held: bool,
     /// The writer must look for work even if the queue is empty.
     kicked: bool,
+    /// The writer sleeps although items that it has taken are not sent.
+    has_unwritten: bool,
     room: Room,
     /// Fibers that wait until everything is written.
     flushed: Vec<oneshot::Sender<()>>,
@@ -117,6 +119,7 @@ impl<T> Outbox<T> {
             sleeper: None,
             writer_held: false,
             kicked: false,
+            has_unwritten: false,
             room: Room::default(),
             flushed: Vec::new(),
         };
@@ -279,6 +282,27 @@ impl<T> Outbox<T> {
         }
     }
 
+    /// For a fiber that takes the items and has other work, too: parks once, unless an item waits.
+    /// `is_written` says that all items which it has taken are sent. Returns whether an item waits.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn wait_once(&self, is_written: bool, deadline: Option<Instant>) -> bool {
+        let flushed = self.state.lock(|state| {
+            if state.closed || !state.queue.is_empty() {
+                return None;
+            }
+            state.sleeper = Some(fiber_runtime::current());
+            state.has_unwritten = !is_written;
+            Some(state.flushed())
+        });
+        if flushed.map(drop).is_some() {
+            let _ = fiber_runtime::park_until(deadline);
+        }
+        self.state.lock(|state| {
+            state.sleeper = None;
+            !state.queue.is_empty()
+        })
+    }
+
     /// Waits until everything is written and the writer is idle, or the outbox is closed (`true`);
     /// or until `deadline` passes (`false`).
     pub(crate) fn wait_flushed(&self, deadline: Instant) -> bool {
@@ -432,7 +456,7 @@ impl<T> Outbox<T> {
 impl<T> State<T> {
     /// Whether everything is written, as far as the outbox knows.
     fn is_flushed(&self) -> bool {
-        self.sleeper.is_some() && self.queue.is_empty() && !self.writer_held
+        self.sleeper.is_some() && self.queue.is_empty() && !self.writer_held && !self.has_unwritten
     }
 
     /// Returns the fibers that waited for that, if it is so.

@@ -47,6 +47,18 @@ pub enum Code {
     PermissionDenied,
     /// The two sides speak no common version of the protocol.
     Incompatible,
+    /// The thing that the call names does not exist.
+    NotFound,
+    /// The thing that the call would create exists.
+    AlreadyExists,
+    /// The state of the service does not allow the call. A retry alone does not help.
+    FailedPrecondition,
+    /// The call has lost a conflict, as a transaction may. Its caller may start over.
+    Aborted,
+    /// The call reaches beyond the present end of something, such as a file.
+    OutOfRange,
+    /// Data is lost or damaged.
+    DataLoss,
 }
 
 impl Code {
@@ -66,6 +78,12 @@ impl Code {
             Code::Unauthenticated => 10,
             Code::PermissionDenied => 11,
             Code::Incompatible => 12,
+            Code::NotFound => 13,
+            Code::AlreadyExists => 14,
+            Code::FailedPrecondition => 15,
+            Code::Aborted => 16,
+            Code::OutOfRange => 17,
+            Code::DataLoss => 18,
         }
     }
 
@@ -84,6 +102,12 @@ impl Code {
             10 => Code::Unauthenticated,
             11 => Code::PermissionDenied,
             12 => Code::Incompatible,
+            13 => Code::NotFound,
+            14 => Code::AlreadyExists,
+            15 => Code::FailedPrecondition,
+            16 => Code::Aborted,
+            17 => Code::OutOfRange,
+            18 => Code::DataLoss,
             _ => Code::Internal,
         }
     }
@@ -105,6 +129,12 @@ impl fmt::Display for Code {
             Code::Unauthenticated => "unauthenticated",
             Code::PermissionDenied => "permission denied",
             Code::Incompatible => "incompatible peer",
+            Code::NotFound => "not found",
+            Code::AlreadyExists => "already exists",
+            Code::FailedPrecondition => "failed precondition",
+            Code::Aborted => "aborted",
+            Code::OutOfRange => "out of range",
+            Code::DataLoss => "data loss",
         })
     }
 }
@@ -236,6 +266,11 @@ impl Status {
         self.execution != Execution::Possible
     }
 
+    /// Whether this is the refusal of a server that goes away, so that the next one may be asked.
+    pub(crate) fn is_turned_away(&self) -> bool {
+        self.code == Code::Unavailable && self.is_not_started() && self.leader.is_none()
+    }
+
     /// Returns the leader's address as metadata for the wire.
     pub(crate) fn wire_leader(&self) -> Option<MetadataEntry> {
         let leader = self.leader().filter(|leader| leader.len() <= MAX_LEADER_BYTES)?;
@@ -269,7 +304,7 @@ mod tests {
 
     #[test]
     fn every_code_survives_the_wire() {
-        for number in 0..13 {
+        for number in 0..19 {
             assert_eq!(Code::from_wire(number).to_wire(), number);
         }
         assert_eq!(Code::from_wire(4_000_000_000), Code::Internal);

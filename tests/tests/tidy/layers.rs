@@ -43,7 +43,7 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
             &["message", "status"],
             &["error", "handshake", "service", "transport"],
             &["disconnect", "flow", "metrics", "request", "target"],
-            &["frame_io"],
+            &["frame_io", "grpc"],
             &["channel"],
             &["call", "stream"],
             &["balance", "client", "intercept", "pool", "typed"],

@@ -191,7 +191,9 @@ fn verdict(outcome: &Result<Reply, CallError>) -> Verdict {
             _ => Verdict::Served,
         },
         Err(CallError::OutcomeUnknown { reason, .. }) => match reason {
-            Unknown::DeadlineExceeded | Unknown::ConnectionLost { .. } => Verdict::Failed,
+            Unknown::DeadlineExceeded | Unknown::ConnectionLost { .. } | Unknown::Reset { .. } => {
+                Verdict::Failed
+            }
             Unknown::ReplyTooLarge { .. } | Unknown::BadReply { .. } => Verdict::Served,
             Unknown::MessageTooLarge { .. } | Unknown::StreamEnded | Unknown::Cancelled | Unknown::Closed => {
                 Verdict::Nothing
@@ -205,7 +207,9 @@ fn verdict(outcome: &Result<Reply, CallError>) -> Verdict {
             | NotSent::TooManyCalls { .. }
             | NotSent::PoolFull { .. }
             | NotSent::NoPeers => Verdict::Failed,
-            NotSent::TooLarge { .. } | NotSent::Cancelled | NotSent::Closed => Verdict::Nothing,
+            NotSent::TooLarge { .. } | NotSent::Unsupported { .. } | NotSent::Cancelled | NotSent::Closed => {
+                Verdict::Nothing
+            }
         },
     }
 }

@@ -4,4 +4,7 @@
 
 mod reflection;
 
+#[cfg(feature = "grpc")]
+pub use crate::server::grpc_services::health;
+
 include!("generated/moon.rpc.rs");

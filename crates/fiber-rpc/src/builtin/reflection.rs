@@ -16,7 +16,8 @@ use crate::status::Status;
 
 impl ServerBuilder {
     /// Serves `moon.rpc.Reflection`, which publishes the names and the schemas of all services to
-    /// every client that may call it. Default: no.
+    /// every client that may call it. With the feature `grpc`, it also serves gRPC's reflection.
+    /// Default: no.
     pub fn reflection(mut self, reflection: bool) -> ServerBuilder {
         self.last_service = reflection.then_some(describe);
         self

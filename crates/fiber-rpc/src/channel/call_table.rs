@@ -259,9 +259,7 @@ impl Waiting {
                         stream.trailers.lock(|trailers| *trailers = arrived.metadata);
                         stream.core.finish(true);
                     }
-                    Err(error) => {
-                        stream.core.fail(error);
-                    }
+                    Err(error) => stream.core.finish_with(error),
                 }
                 true
             }

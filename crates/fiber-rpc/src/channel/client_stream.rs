@@ -206,7 +206,9 @@ impl Shared {
         Counters::add(&self.counters.calls);
         let request = Request { payload: Bytes::new(), ..request };
         let first = Attempt::begin(self, &request)?;
-        let credit = first.connection.server.windows.stream;
+        let server = &first.connection.server;
+        // A gRPC session holds one window itself, beside that of the server.
+        let credit = server.windows.stream.saturating_mul(if server.is_grpc { 2 } else { 1 });
         // The server's window must not decide how much memory a stream takes here.
         let is_bounded = credit <= self.config.outbox_bytes as u64;
         let replay = is_bounded.then(|| Replay { request, items: Vec::new(), credit });

@@ -9,10 +9,25 @@ use crate::handshake::Windows;
 use crate::health::HealthConfig;
 use crate::tls::ClientTls;
 
+/// The protocol that a channel speaks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Protocol {
+    /// The protocol of this crate, which is the faster one.
+    #[default]
+    Native,
+    /// gRPC, for servers of other libraries. It has no one-way calls, and compresses with
+    /// [`Compression::Gzip`] only.
+    #[cfg(feature = "grpc")]
+    Grpc,
+}
+
 /// Settings of a [`Channel`](super::Channel). The limits of [`lan`](Self::lan) are tighter than the
 /// default, those of [`wan`](Self::wan) looser.
 #[derive(Clone, Debug)]
 pub struct ChannelConfig {
+    /// The protocol. Default: the native one. The feature `grpc` adds gRPC.
+    pub protocol: Protocol,
     /// Intervals and limits of the pings. Default: every 10 s, 5 s while probing, 5 s to answer, 3
     /// failures.
     pub health: HealthConfig,
@@ -56,6 +71,7 @@ pub struct ChannelConfig {
 impl Default for ChannelConfig {
     fn default() -> ChannelConfig {
         ChannelConfig {
+            protocol: Protocol::Native,
             health: HealthConfig::default(),
             tls: None,
             connect_timeout: Duration::from_secs(5),

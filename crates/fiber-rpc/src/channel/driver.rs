@@ -11,7 +11,7 @@ use fiber_runtime::{FiberBuilder, time};
 use super::names::{self, Names};
 use super::session::Connection;
 use super::supervisor::Supervisor;
-use super::{Counters, Shared};
+use super::{Counters, Protocol, Shared, login};
 use crate::backoff::Backoff;
 use crate::disconnect::{self, Disconnect};
 use crate::frame::{Decoded, Kind, SendQueue};
@@ -31,7 +31,7 @@ pub(super) fn run(shared: &Arc<Shared>) {
         let target = shared.target();
         let began = time::now();
         let cause: Arc<str> = match connect_any(shared, &target, &mut names, &mut backoff) {
-            Ok(greeted) => match serve(shared, greeted, &mut backoff) {
+            Ok(supervisor) => match serve(shared, supervisor, &mut backoff) {
                 Served::Ended(cause) => cause,
                 Served::WentAway => {
                     // Only a server that goes away right after its greeting causes a pause.
@@ -50,25 +50,14 @@ pub(super) fn run(shared: &Arc<Shared>) {
     }
 }
 
-/// A connection after the handshake. It is returned in a box: the TLS handshake needs most of the
-/// stack.
-struct Greeted {
-    stream: Transport,
-    place: Place,
-    peer: SocketAddr,
-    server: Peer,
-    /// Holds the bytes that followed the server's greeting.
-    reader: FrameReader,
-}
-
 /// Connects to a place of `target`. The attempt does not fail before each name has had its first
 /// answer. Until then, the other places are tried again after each backoff.
 fn connect_any(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     target: &Target,
     names: &mut Names,
     backoff: &mut Backoff,
-) -> io::Result<Box<Greeted>> {
+) -> io::Result<Supervisor> {
     loop {
         names.refresh(target);
         if let Some(greeted) = connect_first(shared, target, names)? {
@@ -83,7 +72,7 @@ fn connect_any(
 
 /// Connects to the first place of `target` that answers. Returns `None` if none does, but a name
 /// still waits for its first answer. The error names the failure at each place.
-fn connect_first(shared: &Shared, target: &Target, names: &mut Names) -> io::Result<Option<Box<Greeted>>> {
+fn connect_first(shared: &Arc<Shared>, target: &Target, names: &mut Names) -> io::Result<Option<Supervisor>> {
     let (mut failures, mut has_address, mut has_skipped) = (Vec::new(), false, false);
     for place in target.places() {
         let addresses = match names.addresses(place) {
@@ -116,34 +105,95 @@ fn connect_first(shared: &Shared, target: &Target, names: &mut Names) -> io::Res
 /// Connects to one of the addresses of `place` and exchanges greetings, all within the connect
 /// timeout. Sets `refusal` as [`Channel::refusal`](super::Channel::refusal) describes it.
 fn connect(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     place: &Place,
     addresses: &[SocketAddr],
     refusal: &mut Option<Code>,
-) -> io::Result<Box<Greeted>> {
+) -> io::Result<Supervisor> {
     let config = &shared.config;
     let deadline = time::now() + config.connect_timeout;
-    let (stream, peer) = Transport::connect(addresses, place.host(), config.tls.as_ref(), deadline)
+    let is_grpc = config.protocol != Protocol::Native;
+    let (stream, peer) = Transport::connect(addresses, place.host(), config.tls.as_ref(), is_grpc, deadline)
         .inspect_err(|error| *refusal = tls_refusal(error))?;
     stream.set_write_timeout(Some(config.write_timeout))?;
+    let opened = match config.protocol {
+        Protocol::Native => open_native(shared, stream, place, peer, deadline),
+        #[cfg(feature = "grpc")]
+        Protocol::Grpc => open_grpc(shared, stream, place, peer, deadline),
+    };
+    match opened {
+        Ok(supervisor) => {
+            Counters::add(&shared.counters.connects);
+            Ok(supervisor)
+        }
+        Err(NotOpened::Greeting(cause)) => {
+            *refusal = match &cause {
+                // With TLS 1.3, a server refuses the client's certificate after the handshake.
+                Disconnect::Read(error) | Disconnect::Write(error) => tls_refusal(error),
+                Disconnect::WentAway(status) => {
+                    Some(status.code()).filter(|code| *code == Code::InvalidArgument)
+                }
+                _ => None,
+            };
+            Err(disconnect::no_answer(&cause))
+        }
+        Err(NotOpened::Login(status)) => {
+            *refusal = Some(status.code());
+            Err(io::Error::other(format!("login failed: {}", status.message())))
+        }
+    }
+}
+
+/// Why a peer that has accepted a connection gets no calls.
+enum NotOpened {
+    Greeting(Disconnect),
+    Login(Status),
+}
+
+/// Greets, logs in, and starts the reader and the writer. It is not inlined, because the TLS
+/// handshake before it needs most of the stack.
+#[inline(never)]
+fn open_native(
+    shared: &Arc<Shared>,
+    stream: Transport,
+    place: &Place,
+    peer: SocketAddr,
+    deadline: Instant,
+) -> Result<Supervisor, NotOpened> {
+    let config = &shared.config;
     let pace =
         ReadPace { frame_timeout: config.frame_timeout, min_bytes_per_second: config.min_bytes_per_second };
     let mut reader = FrameReader::new(config.frame, pace);
-    let server = greet(shared, &stream, &mut reader, deadline).map_err(|cause| {
-        *refusal = match &cause {
-            // With TLS 1.3, a server refuses the client's certificate after the handshake.
-            Disconnect::Read(error) | Disconnect::Write(error) => tls_refusal(error),
-            Disconnect::WentAway(status) => Some(status.code()).filter(|code| *code == Code::InvalidArgument),
-            _ => None,
-        };
-        disconnect::no_answer(&cause)
-    })?;
-    super::login::run(shared, &stream, &mut reader).map_err(|status| {
-        *refusal = Some(status.code());
-        io::Error::other(format!("login failed: {}", status.message()))
-    })?;
-    Counters::add(&shared.counters.connects);
-    Ok(Box::new(Greeted { stream, place: place.clone(), peer, server, reader }))
+    let server = greet(shared, &stream, &mut reader, deadline).map_err(NotOpened::Greeting)?;
+    login::run(shared, &stream, &mut reader).map_err(NotOpened::Login)?;
+    let mut supervisor =
+        Supervisor::new(shared, Connection::new(stream, place.clone(), peer, server, shared));
+    supervisor.spawn("reader", move |shared, connection| connection.read(shared, reader));
+    supervisor.spawn("writer", |_, connection| connection.write());
+    Ok(supervisor)
+}
+
+/// Starts the session of gRPC, waits for its handshake, and logs in through it.
+#[cfg(feature = "grpc")]
+#[inline(never)]
+fn open_grpc(
+    shared: &Arc<Shared>,
+    stream: Transport,
+    place: &Place,
+    peer: SocketAddr,
+    deadline: Instant,
+) -> Result<Supervisor, NotOpened> {
+    // Streams that wait for their turn at the server must not use up the credit of those that run.
+    let server =
+        Peer::grpc(shared.config.frame, handshake::Windows { connection: u64::MAX, ..shared.config.windows });
+    let mut supervisor =
+        Supervisor::new(shared, Connection::new(stream, place.clone(), peer, server, shared));
+    let (greeted, greeting) = oneshot::channel();
+    supervisor
+        .spawn("session", move |shared, connection| super::grpc::run(shared, connection, greeted, deadline));
+    greeting.recv().unwrap_or(Err(Disconnect::FiberEnded)).map_err(NotOpened::Greeting)?;
+    login::run_on(shared, supervisor.connection()).map_err(NotOpened::Login)?;
+    Ok(supervisor)
 }
 
 /// The transport reports errors of TLS, and no others, as invalid data.
@@ -188,10 +238,9 @@ enum Served {
 }
 
 /// Supervises a connection for as long as it takes new calls.
-fn serve(shared: &Arc<Shared>, greeted: Box<Greeted>, backoff: &mut Backoff) -> Served {
-    let Greeted { stream, place, peer, server, reader } = *greeted;
-    let connection = Arc::new(Connection::new(stream, place, peer, server, shared));
-    let mut supervisor = Supervisor::start(shared, &connection, reader);
+fn serve(shared: &Arc<Shared>, mut supervisor: Supervisor, backoff: &mut Backoff) -> Served {
+    let connection = Arc::clone(supervisor.connection());
+    supervisor.begin();
     let _following = follow_name(shared, &connection);
     shared.publish_connection(&connection);
     let ended = supervisor.watch(|state| {

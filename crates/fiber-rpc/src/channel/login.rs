@@ -41,6 +41,11 @@ pub trait Login: Send + Sync + 'static {
 
 /// A new connection during its [`Login`].
 pub struct LoginCalls<'a> {
+    call: &'a mut (dyn FnMut(&str, &str, Bytes) -> Result<Bytes, Status> + Send),
+}
+
+/// A native connection whose fibers do not run yet.
+struct Unstarted<'a> {
     stream: &'a Transport,
     reader: &'a mut FrameReader,
     timeout: Duration,
@@ -55,6 +60,12 @@ impl LoginCalls<'_> {
     /// # Errors
     /// The status of the server, or [`Code::Unavailable`] if it does not answer.
     pub fn call(&mut self, service: &str, method: &str, payload: Bytes) -> Result<Bytes, Status> {
+        (self.call)(service, method, payload)
+    }
+}
+
+impl Unstarted<'_> {
+    fn call(&mut self, service: &str, method: &str, payload: Bytes) -> Result<Bytes, Status> {
         let lost = |cause: Disconnect| Status::new(Code::Unavailable, cause.to_string());
         self.call_id -= 1;
         let (service_name, method_name) = (service.as_bytes(), method.as_bytes());
@@ -110,6 +121,25 @@ impl Channel {
 /// Runs the login of a channel, if it has one, on a connection whose greetings are exchanged.
 pub(super) fn run(shared: &Shared, stream: &Transport, reader: &mut FrameReader) -> Result<(), Status> {
     let Some(login) = shared.login.get() else { return Ok(()) };
-    let mut calls = LoginCalls { stream, reader, timeout: shared.config.connect_timeout, call_id: u64::MAX };
-    login.log_in(&mut calls)
+    let mut unstarted =
+        Unstarted { stream, reader, timeout: shared.config.connect_timeout, call_id: u64::MAX };
+    login.log_in(&mut LoginCalls {
+        call: &mut |service, method, payload| unstarted.call(service, method, payload),
+    })
+}
+
+/// As [`run`], on a connection that makes calls but is not published yet.
+#[cfg(feature = "grpc")]
+pub(super) fn run_on(shared: &Shared, connection: &super::session::Connection) -> Result<(), Status> {
+    let Some(login) = shared.login.get() else { return Ok(()) };
+    let call = &mut |service: &str, method: &str, payload| {
+        let deadline = time::now() + shared.config.connect_timeout;
+        let request = crate::request::Request::new(service.to_owned(), method.to_owned(), payload, deadline);
+        match shared.call_on(connection, request).map_err(|failure| failure.at(connection.peer)) {
+            Ok(reply) => Ok(reply.payload),
+            Err(crate::error::CallError::Remote(status)) => Err(status),
+            Err(error) => Err(Status::new(Code::Unavailable, error.to_string())),
+        }
+    };
+    login.log_in(&mut LoginCalls { call })
 }

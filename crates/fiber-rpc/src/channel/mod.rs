@@ -18,6 +18,8 @@ mod client_stream;
 mod config;
 mod driver;
 pub(crate) mod future;
+#[cfg(feature = "grpc")]
+mod grpc;
 mod login;
 pub(crate) mod names;
 pub(crate) mod pending;
@@ -43,7 +45,7 @@ use fiber_runtime::{Handle, time};
 
 pub use self::changes::{StateChange, StateChanges};
 pub use self::client_stream::{ClientStream, StreamEnd, StreamReceiver, StreamSender};
-pub use self::config::ChannelConfig;
+pub use self::config::{ChannelConfig, Protocol};
 pub use self::login::{Login, LoginCalls};
 pub use self::stats::ChannelStats;
 
@@ -524,6 +526,9 @@ impl Shared {
     }
 
     fn send(self: &Arc<Shared>, request: Request) -> Result<(), NotSent> {
+        if self.config.protocol != Protocol::Native {
+            return Err(NotSent::Unsupported { cause: "gRPC has no one-way calls".into() });
+        }
         self.check_size(&request)?;
         let connection = self.state.read(|state| match &state.phase {
             Phase::Connected(connection) => Ok(Arc::clone(connection)),

@@ -12,7 +12,7 @@ use super::{Channel, Counters, Failure, Shared};
 use crate::error::{CallError, NotSent, Unknown};
 
 /// Set in the numbers of these pings; the driver's pings count from one.
-const ASKED_FOR: u64 = 1 << 63;
+pub(super) const ASKED_FOR: u64 = 1 << 63;
 /// Most pings that may wait for their answers on one connection.
 const MAX_WAITING: usize = 64;
 

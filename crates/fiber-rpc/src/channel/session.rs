@@ -71,7 +71,7 @@ impl Events {
 }
 
 pub(super) struct Connection {
-    stream: Transport,
+    pub(super) stream: Transport,
     /// The place of the target that answered, and its address.
     pub(super) place: Place,
     pub(super) peer: SocketAddr,
@@ -138,9 +138,7 @@ impl Connection {
                 CallError::NotSent { reason, .. } => {
                     matches!(reason, NotSent::GoingAway | NotSent::Disconnected { .. })
                 }
-                CallError::Remote(status) => {
-                    status.code() == Code::Unavailable && status.is_not_started() && status.leader().is_none()
-                }
+                CallError::Remote(status) => status.is_turned_away(),
                 CallError::OutcomeUnknown { .. } => false,
             }
     }
@@ -151,7 +149,7 @@ impl Connection {
         self.start + Duration::from_nanos(self.received.load(Ordering::Relaxed))
     }
 
-    fn stamp(&self) {
+    pub(super) fn stamp(&self) {
         let nanos = time::now().saturating_duration_since(self.start).as_nanos();
         self.received.store(u64::try_from(nanos).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
@@ -369,12 +367,7 @@ impl Connection {
                     Err(_) => return Err(Disconnect::Window { call_id }),
                 }
             }
-            Some(Kind::Window) if call_id == 0 => self.flow.grant(header.credit),
-            Some(Kind::Window) => {
-                if let Some(stream) = self.calls.stream(call_id) {
-                    stream.core.grant(header.credit);
-                }
-            }
+            Some(Kind::Window) => self.grant(call_id, header.credit),
             // The server has stopped in the middle of a message.
             Some(Kind::Cancel) if header.message_size > 0 => self.flow.forget(cost_of(header.message_size)),
             // Padding with a payload aligns the next frame, or is only a sign of life.
@@ -385,16 +378,30 @@ impl Connection {
             }
             Some(Kind::GoAway) => {
                 let unexplained = || Status::new(Code::Unavailable, "no reason is given");
-                if self.going_away.set(Status::from_wire(&header).unwrap_or_else(unexplained)).is_ok() {
-                    self.events.update(|events| events.going_away = true);
-                }
-                // Without open calls the channel closes its side now, else after the last one.
-                self.call_ended();
+                self.note_go_away(Status::from_wire(&header).unwrap_or_else(unexplained));
             }
             // Requests are invalid here, and ignored; kinds of a newer version are skipped.
             _ => {}
         }
         Ok(())
+    }
+
+    /// Called when the server accepts no new calls on this connection.
+    pub(super) fn note_go_away(&self, reason: Status) {
+        if self.going_away.set(reason).is_ok() {
+            self.events.update(|events| events.going_away = true);
+        }
+        // Without open calls the channel closes its side now, else after the last one.
+        self.call_ended();
+    }
+
+    /// Adds credit for the messages of a stream, or with 0 for those of all streams together.
+    pub(super) fn grant(&self, call_id: u64, credit: u64) {
+        if call_id == 0 {
+            self.flow.grant(credit);
+        } else if let Some(stream) = self.calls.stream(call_id) {
+            stream.core.grant(credit);
+        }
     }
 
     /// Called when a message begins to arrive: a message of a stream needs credit.

@@ -12,15 +12,14 @@ use super::session::{Connection, Events, Outbound};
 use super::{Counters, Shared};
 use crate::disconnect::Disconnect;
 use crate::error::NotSent;
-use crate::frame_io::FrameReader;
 use crate::health::{Action, ChannelState, Health};
 
 pub(super) struct Supervisor {
     shared: Arc<Shared>,
     ending: Ending,
     health: Health,
-    /// The reader and the writer.
-    fibers: [JoinHandle<()>; 2],
+    /// The reader and the writer, or the session of gRPC.
+    fibers: Vec<JoinHandle<()>>,
 }
 
 /// Ends the connection however its supervisor ends, cancellation of the fiber included: no caller
@@ -37,28 +36,33 @@ impl Drop for Ending {
 }
 
 impl Supervisor {
-    /// Starts the reader and the writer. `frames` may hold bytes that followed the greeting.
-    pub(super) fn start(
-        shared: &Arc<Shared>,
-        connection: &Arc<Connection>,
-        frames: FrameReader,
-    ) -> Supervisor {
+    /// Takes over a connection, which has no fibers yet.
+    pub(super) fn new(shared: &Arc<Shared>, connection: Connection) -> Supervisor {
         let cause = Disconnect::FiberEnded.to_string().into();
-        let ending = Ending { connection: Arc::clone(connection), cause };
-        // Reader, writer and supervisor share a worker: see `crate::frame_io`.
-        let name =
-            |what| FiberBuilder::new().name(format!("rpc {what} of the channel to {}", connection.peer));
-        let reader = name("reader").spawn_local({
-            let (shared, connection) = (Arc::clone(shared), Arc::clone(connection));
-            move || connection.read(&shared, frames)
-        });
-        let writer = name("writer").spawn_local({
-            let connection = Arc::clone(connection);
-            move || connection.write()
-        });
-        let mut health = Health::new(shared.config.health);
-        health.connected(time::now());
-        Supervisor { shared: Arc::clone(shared), ending, health, fibers: [reader, writer] }
+        let ending = Ending { connection: Arc::new(connection), cause };
+        let health = Health::new(shared.config.health);
+        Supervisor { shared: Arc::clone(shared), ending, health, fibers: Vec::new() }
+    }
+
+    pub(super) fn connection(&self) -> &Arc<Connection> {
+        &self.ending.connection
+    }
+
+    /// Starts a fiber of the connection, which must end with it. All share the supervisor's worker:
+    /// see `crate::frame_io`.
+    pub(super) fn spawn(
+        &mut self,
+        what: &str,
+        body: impl FnOnce(&Shared, &Arc<Connection>) + Send + 'static,
+    ) {
+        let (shared, connection) = (Arc::clone(&self.shared), Arc::clone(self.connection()));
+        let builder = FiberBuilder::new().name(format!("rpc {what} of the channel to {}", connection.peer));
+        self.fibers.push(builder.spawn_local(move || body(&shared, &connection)));
+    }
+
+    /// Begins the checks of the peer, with a ping.
+    pub(super) fn begin(&mut self) {
+        self.health.connected(time::now());
     }
 
     /// Watches the connection, and calls `report` with its state after each event. Returns why the

@@ -142,12 +142,14 @@ pub(crate) fn is_transient(error: &CallError) -> bool {
             | NotSent::TooManyCalls { .. }
             | NotSent::PoolFull { .. }
             | NotSent::NoPeers => true,
-            NotSent::DeadlineExceeded | NotSent::TooLarge { .. } | NotSent::Cancelled | NotSent::Closed => {
-                false
-            }
+            NotSent::DeadlineExceeded
+            | NotSent::TooLarge { .. }
+            | NotSent::Unsupported { .. }
+            | NotSent::Cancelled
+            | NotSent::Closed => false,
         },
         CallError::OutcomeUnknown { reason, .. } => match reason {
-            Unknown::ConnectionLost { .. } => true,
+            Unknown::ConnectionLost { .. } | Unknown::Reset { .. } => true,
             Unknown::DeadlineExceeded
             | Unknown::ReplyTooLarge { .. }
             | Unknown::BadReply { .. }

@@ -16,7 +16,7 @@ const MIN_READ: usize = 1 << 10;
 /// Bytes that a read asks for when the peer keeps filling the buffer.
 const MAX_READ: usize = 64 << 10;
 /// A payload above this size gets memory of its own and is read straight into it.
-const LARGE_PAYLOAD: usize = 32 << 10;
+pub(crate) const LARGE_PAYLOAD: usize = 32 << 10;
 /// Most bytes that a read inside a large payload asks for.
 const MAX_LARGE_READ: usize = 512 << 10;
 /// Bytes that a read asks for beyond the end of a part of a message. That is room for the header of

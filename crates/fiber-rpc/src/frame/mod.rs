@@ -29,6 +29,8 @@ mod placement;
 mod send_queue;
 mod spare;
 
+#[cfg(feature = "grpc")]
+pub(crate) use decode::LARGE_PAYLOAD;
 pub(crate) use decode::Source;
 #[cfg(feature = "tls")]
 pub(crate) use decode::Zeroed;

@@ -12,7 +12,7 @@ pub type Reservation = Box<dyn Send + Sync>;
 /// that. Until [`check_login`](Self::check_login) has succeeded once for a connection, the server
 /// runs only calls of the [login service](Self::login_service), one at a time and with at most
 /// 4 KiB each. It refuses every other call with the status of that check, and stores none of its
-/// bytes.
+/// bytes. A gRPC connection may also call `Check` of the health service, as probes cannot log in.
 ///
 /// The methods run on the fiber that reads the connection, so its pings wait meanwhile. Their
 /// context has the peer and the state of the connection, but nothing of a call.

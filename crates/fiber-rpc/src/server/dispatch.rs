@@ -187,6 +187,7 @@ impl Call {
             connection_state: connection.clone(),
             deadline: deadline::from_wire(header.deadline_us, since),
             one_way,
+            call_id,
             trace_context: take(&mut header.trace_context),
             metadata: take(&mut header.metadata).into(),
             reply: Spin::new(Metadata::new()),
@@ -203,8 +204,10 @@ impl Call {
             if !one_way {
                 let result = fit(shared, connection, result);
                 // Short replies may exceed the bound, and the reader stops at it. Long replies have
-                // a bound of their own, and wait here.
-                if let Some(long) = result.as_ref().ok().filter(|payload| SendQueue::is_long(payload)) {
+                // a bound of their own, and wait here. A gRPC session would wait for itself.
+                if let Some(long) = result.as_ref().ok().filter(|payload| SendQueue::is_long(payload))
+                    && !connection.client().is_grpc
+                {
                     connection.outbox().release_writer();
                     connection.outbox().wait_room(long.len(), None);
                 }

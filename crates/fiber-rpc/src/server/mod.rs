@@ -18,6 +18,8 @@ mod admission;
 mod around;
 mod dispatch;
 mod fairness;
+#[cfg(feature = "grpc")]
+pub(crate) mod grpc_services;
 mod handler_threads;
 mod limits;
 mod methods;
@@ -82,6 +84,7 @@ pub struct ServerBuilder {
     packed_connections: usize,
     handler_threads: Option<usize>,
     sheds: Sheds,
+    serves_grpc: bool,
 }
 
 type Describe = fn(&[Arc<dyn Service>]) -> Arc<dyn Service>;
@@ -120,6 +123,7 @@ impl Default for ServerBuilder {
             packed_connections: 0,
             handler_threads: None,
             sheds: Box::new(|_, _| true),
+            serves_grpc: true,
         }
     }
 }
@@ -227,6 +231,13 @@ impl ServerBuilder {
         self
     }
 
+    /// Sets whether the server answers gRPC, too, if the feature `grpc` is on. Default: yes. Any
+    /// crate of a program can turn a feature on, so a port that must stay as it is says no.
+    pub fn grpc(mut self, serves_grpc: bool) -> ServerBuilder {
+        self.serves_grpc = serves_grpc;
+        self
+    }
+
     /// Listens on `address`; port 0 lets the system choose. Connections wait until
     /// [`Server::serve`] is called.
     ///
@@ -253,6 +264,8 @@ impl ServerBuilder {
                 metrics.expect(service.name(), methods.iter().map(|method| method.name));
             }
         }
+        #[cfg(feature = "grpc")]
+        let health = builder.add_grpc_services();
         // Virtual time stands still while a handler computes, so a simulation needs no threads.
         let has_threads = builder.handler_threads != Some(0) && !fiber_runtime::sim::is_simulated();
         let common = Arc::new(Common::new(builder.sheds));
@@ -267,6 +280,10 @@ impl ServerBuilder {
             interceptors: builder.interceptors,
             metrics: builder.metrics,
             tls: builder.tls,
+            #[cfg(feature = "grpc")]
+            serves_grpc: builder.serves_grpc,
+            #[cfg(feature = "grpc")]
+            health,
             workers: builder.workers,
             packed_connections: builder.packed_connections,
             listener,
@@ -318,6 +335,10 @@ struct Shared {
     interceptors: Vec<Box<dyn Interceptor>>,
     metrics: Option<CallMetrics>,
     tls: Option<ServerTls>,
+    #[cfg(feature = "grpc")]
+    serves_grpc: bool,
+    #[cfg(feature = "grpc")]
+    health: grpc_services::health::Statuses,
     workers: Range<usize>,
     packed_connections: usize,
     listener: TcpListener,
@@ -538,6 +559,8 @@ impl ServerHandle {
         for connection in &connections {
             connection.go_away();
         }
+        #[cfg(feature = "grpc")]
+        shared.health.stop();
         for connection in &connections {
             connection.wait_idle(deadline);
         }

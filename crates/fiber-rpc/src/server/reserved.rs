@@ -66,6 +66,37 @@ impl Reserved {
         Ok(())
     }
 
+    /// Whether a message needs the grant of an [`Admission`](super::Admission).
+    #[cfg(feature = "grpc")]
+    pub(super) fn is_long(size: usize) -> bool {
+        size > crate::frame::LARGE_PAYLOAD
+    }
+
+    /// Reserves room for a message of `size` bytes and for `beside` further bytes, in place of the
+    /// call's earlier reservation. Returns whether that has changed the amount.
+    #[cfg(feature = "grpc")]
+    pub(super) fn resize(
+        &mut self,
+        call_id: u64,
+        service: &str,
+        size: usize,
+        beside: usize,
+    ) -> Result<bool, Status> {
+        let bytes = size + beside;
+        if self.arriving.get(&call_id).is_some_and(|arriving| arriving.bytes == bytes) {
+            return Ok(false);
+        }
+        self.release(call_id);
+        let admission = self.shared.admission.as_ref().filter(|_| Reserved::is_long(size));
+        let reservation =
+            admission.map(|it| it.reserve(&self.connection.context(), service, size)).transpose()?;
+        self.connection
+            .take_bytes(&self.shared, bytes)
+            .map_err(|message| Status::refusal(Code::Overloaded, message))?;
+        self.arriving.insert(call_id, Arriving { bytes, since: fiber_runtime::time::now(), reservation });
+        Ok(true)
+    }
+
     /// Called when the message is complete, or will not be: the call then counts its bytes itself.
     /// Returns `None` for a short message.
     pub(super) fn release(&mut self, call_id: u64) -> Option<Arriving> {

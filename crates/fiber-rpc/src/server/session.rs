@@ -3,6 +3,8 @@
 mod close;
 #[cfg(feature = "tls")]
 mod encrypted;
+#[cfg(feature = "grpc")]
+mod grpc;
 mod inbound;
 mod outbound;
 mod stranger;
@@ -14,7 +16,7 @@ use std::time::Duration;
 
 use fiber_runtime::net::TcpStream;
 use fiber_runtime::sync::OnceCell;
-use fiber_runtime::{CancelToken, FiberBuilder, stacks};
+use fiber_runtime::{CancelToken, FiberBuilder, stacks, time};
 
 pub(super) use self::outbound::Outbound;
 
@@ -26,6 +28,8 @@ use crate::flow::ConnectionFlow;
 use crate::frame::{FrameLimits, LONG};
 use crate::frame_io::Sending;
 use crate::handshake::{Peer, Windows};
+#[cfg(feature = "grpc")]
+use crate::metadata::MetadataEntry;
 use crate::outbox::Outbox;
 use crate::service::cancellation::OpenCalls;
 use crate::service::{ConnectionState, StateOwner};
@@ -171,12 +175,17 @@ impl Admitted {
             }
             return;
         }
+        let since = time::now();
+        #[cfg(feature = "grpc")]
+        if shared.serves_grpc && connection.speaks_http2(since + shared.limits.handshake_timeout) {
+            return connection.serve_grpc(shared, since + shared.limits.handshake_timeout);
+        }
         let builder = FiberBuilder::new().name(format!("rpc writer of {}", connection.peer));
         let writer = builder.spawn_local({
             let connection = Arc::clone(connection);
             move || connection.write()
         });
-        let cause = connection.read_frames(shared);
+        let cause = connection.read_frames(shared, since);
         connection.outbox().release_writer();
         // Fibers that wait for credit or messages of this peer would wait for ever.
         connection.end_streams();
@@ -258,6 +267,15 @@ impl Connection {
 impl StateOwner for Connection {
     fn state(&self) -> &ConnectionState {
         &self.state
+    }
+
+    #[cfg(feature = "grpc")]
+    fn send_header(&self, call_id: u64, entry: MetadataEntry) -> Option<MetadataEntry> {
+        if !self.client().is_grpc {
+            return Some(entry);
+        }
+        self.push(Outbound::Header { call_id, entry });
+        None
     }
 }
 

@@ -16,7 +16,7 @@ use fiber_runtime::{CancelToken, time};
 pub use self::streams::{Incoming, Outgoing};
 
 use self::cancellation::Cancellation;
-use crate::metadata::Metadata;
+use crate::metadata::{Metadata, MetadataEntry};
 use crate::reflection::Descriptor;
 use crate::reflection::MethodKind;
 use crate::status::Status;
@@ -141,6 +141,11 @@ pub(crate) type ConnectionState = OnceLock<Box<dyn Any + Send + Sync>>;
 /// count is in the CPU's cache when a call begins.
 pub(crate) trait StateOwner: Send + Sync {
     fn state(&self) -> &ConnectionState;
+
+    /// Queues metadata for the start of a call's response. Returns it if responses have no start.
+    fn send_header(&self, _call_id: u64, entry: MetadataEntry) -> Option<MetadataEntry> {
+        Some(entry)
+    }
 }
 
 impl StateOwner for ConnectionState {
@@ -161,6 +166,7 @@ pub struct CallContext {
     pub(crate) peer: SocketAddr,
     pub(crate) deadline: Option<Instant>,
     pub(crate) one_way: bool,
+    pub(crate) call_id: u64,
     pub(crate) connection_state: Arc<dyn StateOwner>,
     pub(crate) trace_context: Bytes,
     pub(crate) metadata: Metadata,
@@ -181,6 +187,7 @@ impl CallContext {
             peer,
             deadline,
             one_way: false,
+            call_id: 0,
             connection_state: Arc::new(ConnectionState::new()),
             trace_context: Bytes::new(),
             metadata: Metadata::new(),
@@ -255,10 +262,19 @@ impl CallContext {
     }
 
     /// Sends a name and its value back beside the reply, or at the end of a stream. A failed call
-    /// sends none back.
+    /// sends none back. A gRPC client finds them in the trailers.
     pub fn reply_metadata(&self, name: impl Into<Bytes>, value: impl Into<Bytes>) {
         let (name, value) = (name.into(), value.into());
         self.reply.lock(|metadata| metadata.push(name, value));
+    }
+
+    /// As [`reply_metadata`](Self::reply_metadata), but a gRPC client finds the entry in the
+    /// headers of the response, unless a message of its stream was sent before.
+    pub fn reply_header(&self, name: impl Into<Bytes>, value: impl Into<Bytes>) {
+        let entry = MetadataEntry { name: name.into(), value: value.into() };
+        if let Some(entry) = self.connection_state.send_header(self.call_id, entry) {
+            self.reply_metadata(entry.name, entry.value);
+        }
     }
 
     /// The W3C trace context of the caller, empty without one.

@@ -24,6 +24,8 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 /// Negotiated during the handshake (ALPN), so that a connection meant for another protocol of the
 /// same host fails there.
 const PROTOCOL: &[u8] = b"fiber-rpc/1";
+/// The name of HTTP/2, and so of gRPC, in that negotiation.
+pub(crate) const HTTP2: &[u8] = b"h2";
 /// Sessions with servers that a client caches, to shorten the next handshake.
 const REMEMBERED_SESSIONS: usize = 256;
 
@@ -120,7 +122,7 @@ impl ClientTls {
     /// The handshake failed.
     pub fn connect(&self, stream: TcpStream, deadline: Option<Instant>) -> io::Result<TlsStream> {
         let (config, name) = self.session(None, stream.peer_addr()?.ip());
-        let stream = TlsStream::client(stream, config, name)?;
+        let stream = TlsStream::client(stream, config, name, None)?;
         stream.handshake(deadline)?;
         Ok(stream)
     }
@@ -369,7 +371,7 @@ impl ServerTlsBuilder {
 
     /// The application protocols that the server offers (ALPN), for [`ServerTls::accept`]. A client
     /// that asks for others only is rejected. With an empty list, the server accepts every client.
-    /// Default: the protocol of this crate.
+    /// Default: the protocol of this crate, and with the feature `grpc` also `h2`.
     pub fn protocols(mut self, names: &[&str]) -> ServerTlsBuilder {
         self.protocols = Some(names.iter().map(|name| name.as_bytes().to_vec()).collect());
         self
@@ -402,7 +404,8 @@ impl ServerTlsBuilder {
             || identity.key.is_file();
         let interval = interval(files, self.reload_interval);
         let client_roots = self.client_roots;
-        let protocols = self.protocols.unwrap_or_else(|| vec![PROTOCOL.to_vec()]);
+        let own = [PROTOCOL].into_iter().chain(cfg!(feature = "grpc").then_some(HTTP2));
+        let protocols = self.protocols.unwrap_or_else(|| own.map(<[u8]>::to_vec).collect());
         let recipe = move |reader: &mut Reader| {
             let identity = reader.identity("server certificate", &identity)?;
             let mut config =

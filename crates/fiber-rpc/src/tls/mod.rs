@@ -111,6 +111,8 @@ mod trial;
 #[cfg(not(feature = "tls"))]
 pub use self::absent::{ClientTls, PeerIdentity, ServerTls};
 #[cfg(feature = "tls")]
+pub(crate) use self::config::HTTP2;
+#[cfg(feature = "tls")]
 pub use self::config::{ClientAuth, ClientTls, ClientTlsBuilder, ServerTls, ServerTlsBuilder};
 #[cfg(feature = "tls")]
 pub use self::error::TlsError;

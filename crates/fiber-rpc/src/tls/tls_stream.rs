@@ -192,12 +192,15 @@ impl Outgoing {
 
 impl TlsStream {
     /// Makes the client's end. Nothing is sent before [`handshake`](Self::handshake).
+    /// `protocol` replaces the application protocols of `config`.
     pub(crate) fn client(
         stream: TcpStream,
         config: Arc<ClientConfig>,
         name: ServerName<'static>,
+        protocol: Option<&[u8]>,
     ) -> Result<TlsStream, HandshakeError> {
-        Ok(TlsStream::new(stream, ClientConnection::new(config, name)?.into()))
+        let protocols = protocol.map_or_else(|| config.alpn_protocols.clone(), |it| vec![it.to_vec()]);
+        Ok(TlsStream::new(stream, ClientConnection::new_with_alpn(config, name, protocols)?.into()))
     }
 
     /// Makes the server's end, as above.
@@ -299,6 +302,12 @@ impl TlsStream {
     /// The certificate that the peer sent, after the handshake.
     pub fn peer_identity(&self) -> Option<PeerIdentity> {
         PeerIdentity::new(self.session.lock().peer_certificates()?)
+    }
+
+    /// Whether the handshake has chosen this application protocol.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn has_negotiated(&self, protocol: &[u8]) -> bool {
+        self.session.lock().alpn_protocol() == Some(protocol)
     }
 
     /// Ends one or both directions, and notifies the peer that no more is written.

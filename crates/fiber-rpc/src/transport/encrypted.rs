@@ -10,7 +10,7 @@ use fiber_runtime::time;
 use super::Transport;
 use crate::frame::{Decoded, Decoder, FrameLimits, Kind};
 use crate::status::Status;
-use crate::tls::{ClientTls, HandshakeError, TlsStream};
+use crate::tls::{ClientTls, HTTP2, HandshakeError, TlsStream};
 
 /// How long a client reads from a peer that does not speak TLS, to get its message.
 const FOREIGN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -19,12 +19,13 @@ const FOREIGN_TIMEOUT: Duration = Duration::from_millis(200);
 pub(super) fn connect(
     stream: TcpStream,
     tls: &ClientTls,
+    is_grpc: bool,
     host: Option<&str>,
     peer: IpAddr,
     deadline: Instant,
 ) -> io::Result<Transport> {
     let (config, name) = tls.session(host, peer);
-    let tls = TlsStream::client(stream, config, name)?;
+    let tls = TlsStream::client(stream, config, name, is_grpc.then_some(HTTP2))?;
     match tls.handshake(Some(deadline)) {
         Ok(()) => Ok(Transport::Tls(Box::new(tls))),
         Err(HandshakeError::NotTls { first }) => {

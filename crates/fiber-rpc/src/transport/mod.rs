@@ -32,11 +32,15 @@ pub(crate) enum Transport {
 impl Transport {
     /// Connects to the first of `addresses` that answers, and makes the TLS session if TLS is
     /// configured, all before `deadline`. `host` is their name. Also returns the address.
-    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS needs `host`"))]
+    #[cfg_attr(
+        not(feature = "tls"),
+        expect(unused_variables, reason = "only TLS needs `host` and `is_grpc`")
+    )]
     pub(crate) fn connect(
         addresses: &[SocketAddr],
         host: Option<&str>,
         tls: Option<&ClientTls>,
+        is_grpc: bool,
         deadline: Instant,
     ) -> io::Result<(Transport, SocketAddr)> {
         let stream = TcpStream::connect_until(addresses, Some(deadline))?;
@@ -45,7 +49,7 @@ impl Transport {
         match tls {
             None => Ok((Transport::Plain(stream), peer)),
             #[cfg(feature = "tls")]
-            Some(tls) => Ok((encrypted::connect(stream, tls, host, peer.ip(), deadline)?, peer)),
+            Some(tls) => Ok((encrypted::connect(stream, tls, is_grpc, host, peer.ip(), deadline)?, peer)),
             #[cfg(not(feature = "tls"))]
             Some(tls) => match *tls {},
         }

@@ -150,8 +150,9 @@ fn calls_that_were_started_together_take_as_long_as_one() {
 #[test]
 fn checked_in_code_of_the_built_in_services_is_current() {
     let (fresh, kept) = (env!("OUT_DIR"), concat!(env!("CARGO_MANIFEST_DIR"), "/src/builtin/generated"));
-    for name in ["moon.rpc.rs", "moon.rpc.Diagnostics.descriptors", "moon.rpc.Reflection.descriptors"] {
+    for file in std::fs::read_dir(kept).unwrap() {
+        let name = file.unwrap().file_name().into_string().unwrap();
         let read = |folder: &str| std::fs::read(format!("{folder}/{name}")).unwrap();
-        assert!(read(fresh) == read(kept), "{name} is out of date: cp {fresh}/moon.rpc.* {kept}");
+        assert!(read(fresh) == read(kept), "{name} is out of date: cp {fresh}/{name} {kept}");
     }
 }

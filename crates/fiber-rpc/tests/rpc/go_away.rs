@@ -11,7 +11,7 @@ use fiber_rpc::frame::{HeaderRef, Kind};
 use fiber_rpc::tls::Plaintext;
 use fiber_rpc::{
     CallContext, CallError, CallOptions, Caller, Channel, ChannelConfig, ClientStream, Incoming, MethodKind,
-    Outgoing, Request, Server, ServerHandle, Service, ShutdownReport, Status, Target,
+    Outgoing, Protocol, Request, Server, ServerHandle, Service, ShutdownReport, Status, Target,
 };
 use fiber_runtime::net::TcpListener;
 use fiber_runtime::sim::{Host, network};
@@ -60,10 +60,10 @@ impl Echo {
     }
 
     /// Two servers, and a channel that is connected to the first.
-    fn two_servers(&self) -> (ServerHandle, ServerHandle, Channel) {
+    fn two_servers(&self, protocol: Protocol) -> (ServerHandle, ServerHandle, Channel) {
         let (old, new) = (self.serve(localhost()), self.serve(localhost()));
         let target = Target::from(old.local_addr()).or(&new.local_addr().into());
-        let channel = Channel::to(target, ChannelConfig::default());
+        let channel = Channel::to(target, speaking(protocol));
         channel.ping(soon()).unwrap();
         (old, new, channel)
     }
@@ -100,8 +100,8 @@ fn stop(server: &ServerHandle) -> JoinHandle<ShutdownReport> {
 
 #[test]
 fn new_calls_go_to_the_second_address_while_a_stream_ends_at_the_first() {
-    simulate(|| {
-        let (old, new, channel) = Echo::default().two_servers();
+    simulate_both(|protocol| {
+        let (old, new, channel) = Echo::default().two_servers(protocol);
         let mut stream = accepted(&channel);
         let stopping = stop(&old);
         for _ in 0..100 {
@@ -118,10 +118,10 @@ fn new_calls_go_to_the_second_address_while_a_stream_ends_at_the_first() {
 
 #[test]
 fn calls_of_each_kind_that_race_with_the_go_away_are_executed_once() {
-    for seed in 0..20 {
+    for (seed, protocol) in (0..40).zip(PROTOCOLS.into_iter().cycle()) {
         simulation(seed).run(|| {
             let echo = Echo::default();
-            let (old, _new, channel) = echo.two_servers();
+            let (old, _new, channel) = echo.two_servers(protocol);
             let channel = &channel;
             scope(|scope| {
                 for number in 0..60 {
@@ -145,9 +145,10 @@ fn calls_of_each_kind_that_race_with_the_go_away_are_executed_once() {
 #[test]
 fn stream_that_races_with_the_go_away_delivers_each_message_once_and_in_order() {
     // The second size fills the window before the refusal arrives.
-    for (seed, size) in (0..10).zip([10, 100_000].into_iter().cycle()) {
+    for seed in 0..20 {
+        let (size, protocol) = ([10, 100_000][seed as usize % 2], PROTOCOLS[seed as usize / 10]);
         simulation(seed).run(|| {
-            let (old, new, channel) = Echo::default().two_servers();
+            let (old, new, channel) = Echo::default().two_servers(protocol);
             let stopping = stop(&old);
             let ClientStream { sender, mut receiver } = open(&channel);
             assert_eq!(receiver.peer(), old.local_addr());
@@ -168,9 +169,9 @@ fn stream_that_races_with_the_go_away_delivers_each_message_once_and_in_order() 
 
 #[test]
 fn calls_that_race_with_the_go_away_of_the_only_server_fail_as_not_executed() {
-    simulate(|| {
+    simulate_both(|protocol| {
         let server = Echo::default().serve(localhost());
-        let channel = channel(&server);
+        let channel = Channel::new(server.local_addr(), speaking(protocol));
         channel.ping(soon()).unwrap();
         let stopping = stop(&server);
         let (mut stream, pending) = (open(&channel), channel.call_async(request()));
@@ -184,8 +185,8 @@ fn calls_that_race_with_the_go_away_of_the_only_server_fail_as_not_executed() {
 #[test]
 fn closing_or_dropping_the_channel_ends_a_draining_connection() {
     for is_dropped in [false, true] {
-        simulate(|| {
-            let (old, new, channel) = Echo::default().two_servers();
+        simulate_both(|protocol| {
+            let (old, new, channel) = Echo::default().two_servers(protocol);
             let mut stream = accepted(&channel);
             let stopping = stop(&old);
             channel.unary(request()).unwrap();
@@ -202,10 +203,10 @@ fn closing_or_dropping_the_channel_ends_a_draining_connection() {
 
 #[test]
 fn ninth_draining_connection_ends_the_oldest() {
-    simulate(|| {
+    simulate_both(|protocol| {
         let echo = Echo::default();
         let mut server = echo.serve(localhost());
-        let channel = channel(&server);
+        let channel = Channel::new(server.local_addr(), speaking(protocol));
         let mut streams = Vec::new();
         for _ in 0..9 {
             streams.push(accepted(&channel));
@@ -222,14 +223,15 @@ fn ninth_draining_connection_ends_the_oldest() {
 
 #[test]
 fn draining_connection_to_a_frozen_server_is_ended_by_pings() {
-    simulate(|| {
+    simulate_both(|protocol| {
         let start = || {
             let host = Host::new("db");
             let address = SocketAddr::new(host.ip(), 70);
             (host.spawn(move || Echo::default().serve(address)).join().unwrap(), host)
         };
         let (old, host) = start();
-        let channel = Channel::to("db:70".parse().unwrap(), ChannelConfig::lan());
+        let channel =
+            Channel::to("db:70".parse().unwrap(), ChannelConfig { protocol, ..ChannelConfig::lan() });
         let mut stream = accepted(&channel);
         let (new, _) = start();
         host.spawn(move || old.shutdown(time::now() + GRACE)).detach();

@@ -179,11 +179,11 @@ fn stream_fails_when_its_caller_has_gone_although_another_holds_the_window_of_th
 
 /// Starts a call or a stream over a link of 50 ms each way, and lets its caller `leave`.
 fn handlers_are_notified_after_a_round_trip(is_encrypted: bool, is_stream: bool, leave: fn(&Host, &Channel)) {
-    simulate(|| {
+    simulate_both(|protocol| {
         network::set_latency(millis(50)..=millis(50));
         let slow = Slow::new();
         let mut server = Server::builder().service(slow.clone()).plaintext(Plaintext::Anywhere);
-        let mut config = patient();
+        let mut config = ChannelConfig { protocol, ..patient() };
         if is_encrypted {
             let authority = Authority::new();
             server = server.tls(server_tls(&authority.server("db.test")));

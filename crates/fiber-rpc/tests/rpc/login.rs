@@ -3,12 +3,13 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use fiber_rpc::builtin::health::{HealthCheckRequest, HealthClient};
 use fiber_rpc::{
-    Admission, Bytes, CallContext, Channel, Code, Login, LoginCalls, Pool, PoolConfig, Reservation, Server,
-    ServerHandle, Service, Status,
+    Admission, Bytes, CallContext, Channel, Code, Login, LoginCalls, Pool, PoolConfig, Protocol, Reservation,
+    Server, ServerHandle, Service, Status,
 };
 
-use crate::support::{any_address, patient, run, soon};
+use crate::support::{any_address, simulate, simulate_both, soon, speaking};
 
 /// Remembers the name that each connection has logged in with.
 struct Names;
@@ -42,12 +43,16 @@ fn serve() -> ServerHandle {
 
 #[test]
 fn each_connection_logs_in_before_its_first_call() {
-    run(1, || {
+    simulate_both(|protocol| {
         let address = serve().local_addr();
         let who = |channel: Channel| channel.call("test.Names", "Who", Bytes::new(), soon()).unwrap();
-        assert_eq!(who(Channel::new(address, patient()).with_login(Some(Arc::new(As("ada"))))), "ada");
-        assert_eq!(who(Channel::new(address, patient())), "", "connections share no state");
-        let pool = Pool::new(PoolConfig::default()).with_login(Some(Arc::new(As("bob"))));
+        assert_eq!(
+            who(Channel::new(address, speaking(protocol)).with_login(Some(Arc::new(As("ada"))))),
+            "ada"
+        );
+        assert_eq!(who(Channel::new(address, speaking(protocol))), "", "connections share no state");
+        let pool = Pool::new(PoolConfig { channel: speaking(protocol), ..PoolConfig::default() })
+            .with_login(Some(Arc::new(As("bob"))));
         for _ in 0..2 {
             assert_eq!(who(pool.channel(address)), "bob");
             pool.remove(address);
@@ -57,8 +62,9 @@ fn each_connection_logs_in_before_its_first_call() {
 
 #[test]
 fn no_call_is_sent_after_a_failed_login() {
-    run(1, || {
-        let channel = Channel::new(serve().local_addr(), patient()).with_login(Some(Arc::new(As("mallory"))));
+    simulate_both(|protocol| {
+        let channel =
+            Channel::new(serve().local_addr(), speaking(protocol)).with_login(Some(Arc::new(As("mallory"))));
         let error = channel.call("test.Names", "Who", Bytes::new(), soon()).unwrap_err();
         assert!(error.is_not_sent() && error.to_string().ends_with("login failed: no such user"), "{error}");
     });
@@ -116,8 +122,8 @@ fn serve_with_admission() -> ServerHandle {
 
 #[test]
 fn a_stranger_gets_only_short_calls_of_the_login_service() {
-    run(1, || {
-        let channel = Channel::new(serve_with_admission().local_addr(), patient());
+    simulate_both(|protocol| {
+        let channel = Channel::new(serve_with_admission().local_addr(), speaking(protocol));
         let call = |service, method, bytes| channel.call(service, method, vec![b'a'; bytes].into(), soon());
         for bytes in [0, 4096, 4097, 100_000, 5 << 20] {
             let error = call("test.Meter", "Read", bytes).unwrap_err();
@@ -133,13 +139,24 @@ fn a_stranger_gets_only_short_calls_of_the_login_service() {
 
 #[test]
 fn a_long_request_holds_its_reservation_until_its_call_ends() {
-    run(1, || {
+    simulate_both(|protocol| {
         let address = serve_with_admission().local_addr();
-        let channel = Channel::new(address, patient()).with_login(Some(Arc::new(As("ada"))));
+        let channel = Channel::new(address, speaking(protocol)).with_login(Some(Arc::new(As("ada"))));
         let read = |bytes| channel.call("test.Meter", "Read", vec![0; bytes].into(), soon());
         assert_eq!(read(1 << 20).unwrap(), "1048576");
         assert_eq!(read(0).unwrap(), "0");
         let error = read(2 << 20).unwrap_err();
         assert!(error.is_not_executed() && error.status().unwrap().code() == Code::Overloaded);
+    });
+}
+
+#[test]
+fn a_probe_needs_no_login() {
+    simulate(|| {
+        let channel = Channel::new(serve_with_admission().local_addr(), speaking(Protocol::Grpc));
+        let (health, request) = (HealthClient::new(channel), HealthCheckRequest::default());
+        assert_eq!(health.check(&request, soon()).unwrap().status, 1);
+        let error = health.watch(&request, soon()).and_then(|mut changes| changes.recv()).unwrap_err();
+        assert_eq!(error.status().unwrap().code(), Code::Unauthenticated);
     });
 }

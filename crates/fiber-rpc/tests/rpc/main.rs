@@ -21,6 +21,8 @@ mod fuzz_corpus;
 mod generated;
 mod go_away;
 mod gone_callers;
+mod grpc;
+mod grpc_peers;
 mod interceptors;
 mod login;
 mod metrics;

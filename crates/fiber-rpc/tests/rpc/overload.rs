@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use fiber_rpc::{
-    Bytes, CallContext, Channel, Code, Dispatch, Server, ServerBuilder, ServerLimits, Service, Status,
+    Bytes, CallContext, Channel, Code, Dispatch, Protocol, Server, ServerBuilder, ServerLimits, Service,
+    Status,
 };
 use fiber_runtime::sync::Semaphore;
 use fiber_runtime::{JoinHandle, spawn, time};
@@ -44,7 +45,12 @@ enum Fate {
 }
 
 fn serve_pooled(builder: ServerBuilder) -> Channel {
-    channel(&builder.service(Pooled(Semaphore::new(2))).bind(any_address()).unwrap().spawn())
+    serve_pooled_by(Protocol::Native, builder)
+}
+
+fn serve_pooled_by(protocol: Protocol, builder: ServerBuilder) -> Channel {
+    let server = builder.service(Pooled(Semaphore::new(2))).bind(any_address()).unwrap().spawn();
+    Channel::new(server.local_addr(), speaking(protocol))
 }
 
 /// Makes `calls` calls with a deadline of a second, one after each `pause`.
@@ -77,8 +83,8 @@ fn count(fates: &[Fate], fate: Fate) -> usize {
 #[test]
 fn an_overloaded_server_answers_its_capacity_refuses_the_rest_at_once_and_recovers() {
     for (method, rate) in [("query", 100), ("query", 500), ("local_query", 100)] {
-        simulate(|| {
-            let channel = serve_pooled(Server::builder());
+        simulate_both(|protocol| {
+            let channel = serve_pooled_by(protocol, Server::builder());
             let others = ["health", "wait"].map(|method| offer(&channel, method, 120, millis(50)));
             let fates = offer(&channel, method, 6 * rate, millis(1000 / rate as u64)).join().unwrap();
             let settled = &fates[3 * rate..];

@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::support::{simulation, *};
 use bytes::Bytes;
 use fiber_rpc::tls::Plaintext;
-use fiber_rpc::{Channel, ChannelConfig, Pool, PoolConfig, Server, Target};
+use fiber_rpc::{Channel, ChannelConfig, Pool, PoolConfig, Protocol, Server, Target};
 use fiber_runtime::sim::{Explorer, Host, network};
 use fiber_runtime::{random, time};
 use moon_testkit::effort::few_or_all;
@@ -27,10 +27,10 @@ fn start_server(host: &Host) {
 }
 
 /// Calls until 40 calls have succeeded. Returns how many have failed.
-fn call_server() -> usize {
+fn call_server(protocol: Protocol) -> usize {
     let target: Target = "server:70".parse().unwrap();
-    let pool = Pool::new(PoolConfig::default());
-    let own = Channel::to(target.clone(), quick());
+    let pool = Pool::new(PoolConfig { channel: speaking(protocol), ..PoolConfig::default() });
+    let own = Channel::to(target.clone(), ChannelConfig { protocol, ..quick() });
     let deadline = time::now() + millis(600_000);
     let mut failures = 0;
     for call in 0..40 {
@@ -50,17 +50,17 @@ fn call_server() -> usize {
     failures
 }
 
-fn calls_under_faults() -> usize {
+fn calls_under_faults(protocol: Protocol) -> usize {
     network::set_latency(millis(0)..=millis(random() % 4));
     network::set_buffer_bytes(20_000 + random() as usize % 100_000);
     let server = Host::new("server");
     let client = Host::new("client");
     server.set_drift(random() as i32 % 10_000);
     start_server(&server);
-    let callers = [(); 3].map(|()| client.spawn(call_server));
+    let callers = [(); 3].map(|()| client.spawn(move || call_server(protocol)));
     let doomed = Host::new("doomed");
     for _ in 0..10 {
-        doomed.spawn(call_server).detach();
+        doomed.spawn(move || call_server(protocol)).detach();
         time::sleep(millis(random() % 400));
         let fault = random() % 6;
         match fault {
@@ -84,28 +84,34 @@ fn calls_under_faults() -> usize {
 
 fn trace(seed: u64) -> u64 {
     let sim = simulation(seed).hooks(false);
-    sim.run(calls_under_faults);
+    sim.run(|| calls_under_faults(PROTOCOLS[seed as usize % 2]));
     sim.trace_hash()
 }
 
 #[test]
 fn calls_succeed_again_after_every_fault() {
-    // SAFETY: no fiber waits while it uses a thread-local.
-    let explorer = unsafe { Explorer::with_seeds(0..seeds()) };
-    explorer.check(|| assert!(calls_under_faults() > 0, "no fault has hit a call"));
+    for protocol in PROTOCOLS {
+        // SAFETY: no fiber waits while it uses a thread-local.
+        let explorer = unsafe { Explorer::with_seeds(0..seeds()) };
+        explorer.check(|| assert!(calls_under_faults(protocol) > 0, "no fault has hit a call"));
+    }
 }
 
 #[test]
 fn slow_link_carries_more_than_fits_between_pings() {
     // One frame, a message in parts, and many messages without an answer.
-    for (count, bytes) in [(1, 1 << 20), (1, 2 << 20), (2000, 500)] {
+    let native = [(1, 1 << 20), (1, 2 << 20), (2000, 500)].map(|load| (Protocol::Native, load));
+    for (protocol, (count, bytes)) in native.into_iter().chain([(Protocol::Grpc, (1, 1 << 20))]) {
         simulation(1).hooks(false).run(move || {
             network::set_latency(millis(20)..=millis(20));
             network::set_buffer_bytes(4096);
             start_server(&Host::new("server"));
             let client = Host::new("client").spawn(move || {
                 time::sleep(millis(1));
-                let channel = Channel::to("server:70".parse::<Target>().unwrap(), ChannelConfig::lan());
+                let channel = Channel::to(
+                    "server:70".parse::<Target>().unwrap(),
+                    ChannelConfig { protocol, ..ChannelConfig::lan() },
+                );
                 let began = time::now();
                 let call = |payload: Vec<u8>| {
                     channel.call(ANY, "echo", Bytes::from(payload), began + millis(200_000))

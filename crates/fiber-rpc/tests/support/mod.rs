@@ -15,8 +15,8 @@ use fiber_rpc::backoff::BackoffConfig;
 use fiber_rpc::frame::{Decoded, Decoder, Frame, FrameLimits, HeaderRef, Kind, encode};
 use fiber_rpc::handshake::{Windows, greeting};
 use fiber_rpc::{
-    CallContext, Channel, ChannelConfig, Dispatch, HealthConfig, Server, ServerHandle, ServerLimits, Service,
-    Status,
+    CallContext, Channel, ChannelConfig, Dispatch, HealthConfig, Protocol, Server, ServerHandle,
+    ServerLimits, Service, Status,
 };
 use fiber_runtime::net::{TcpListener, TcpSocket, TcpStream};
 use fiber_runtime::sim::Sim;
@@ -38,6 +38,16 @@ pub fn run<T: Send + 'static>(workers: usize, body: impl FnOnce() -> T + Send + 
 /// expect a step to happen before a short sleep or timeout ends.
 pub fn simulate<T>(body: impl FnOnce() -> T) -> T {
     simulation(1).run(body)
+}
+
+pub const PROTOCOLS: [Protocol; 2] = [Protocol::Native, Protocol::Grpc];
+
+/// Runs `body` as [`simulate`] does, once for each protocol.
+pub fn simulate_both(body: impl Fn(Protocol)) {
+    for protocol in PROTOCOLS {
+        println!("with {protocol:?}");
+        simulate(|| body(protocol));
+    }
 }
 
 /// Returns the simulation of `seed`.
@@ -258,6 +268,11 @@ pub fn patient() -> ChannelConfig {
 
 pub fn channel(server: &ServerHandle) -> Channel {
     Channel::new(server.local_addr(), ChannelConfig::default())
+}
+
+/// The default settings with another protocol.
+pub fn speaking(protocol: Protocol) -> ChannelConfig {
+    ChannelConfig { protocol, ..ChannelConfig::default() }
 }
 
 /// A peer that greets the next channel and then neither reads nor writes, until the result is

@@ -163,6 +163,7 @@ fn open_rpc(
             budget: Arc::clone(&node.group.store.budget),
         })
         .interceptor(gate)
+        .grpc(false)
         .reflection(true)
         .diagnostics(node.peers.diagnostics().clone());
     let mut rpc = Services::of(server, &node.services.service.forwarder)

@@ -14,7 +14,7 @@ use crate::status::{Code, Status};
 /// After a go-away for a malformed frame the server reads and drops the peer's bytes, for this time
 /// and up to this many bytes. Closing with unread bytes would destroy the go-away before it
 /// arrives.
-const DRAIN_TIME: Duration = Duration::from_secs(1);
+pub(super) const DRAIN_TIME: Duration = Duration::from_secs(1);
 const DRAINED_BYTES: usize = 1 << 20;
 
 /// The pause before a probe is a quarter of the time since the end of input, within these bounds.
@@ -41,7 +41,7 @@ impl Connection {
     }
 
     /// Cancels all calls, because no peer is left to answer to.
-    fn cancel_calls(&self) {
+    pub(super) fn cancel_calls(&self) {
         for interrupted in self.running.with(|running| running.cancel_all()) {
             interrupted.notify();
         }

@@ -33,7 +33,8 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(250);
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Connection {
-    pub(super) fn read_frames(self: &Arc<Self>, shared: &Arc<Shared>) -> Disconnect {
+    /// Reads until the connection ends. The time for its greeting counts from `since`.
+    pub(super) fn read_frames(self: &Arc<Self>, shared: &Arc<Shared>, since: Instant) -> Disconnect {
         let limits = &shared.limits;
         let pace = ReadPace {
             frame_timeout: limits.frame_timeout,
@@ -43,8 +44,9 @@ impl Connection {
         let mut reserved = Reserved::new(shared, self);
         let mut replies = Items::new();
         let mut idle = limits.handshake_timeout;
+        let mut idle_since = since;
         if let Some(admission) = &shared.admission {
-            let logged_in = self.await_login(shared, &**admission, &mut reader, &mut reserved);
+            let logged_in = self.await_login(shared, &**admission, &mut reader, &mut reserved, since);
             let handled =
                 logged_in.and_then(|()| self.handle_all(shared, &mut reader, &mut reserved, time::now()));
             self.outbox().release_writer();
@@ -52,8 +54,8 @@ impl Connection {
                 return cause;
             }
             idle = limits.idle_timeout;
+            idle_since = time::now();
         }
-        let mut idle_since = time::now();
         let mut next_keepalive = idle_since + KEEPALIVE_INTERVAL;
         let mut incomplete_since = None;
         let mut unreported = Duration::ZERO;
@@ -246,12 +248,7 @@ impl Connection {
                     stream.core.finish(false);
                 }
             }
-            Some(Kind::Window) if call_id == 0 => self.flow().grant(frame.header.credit),
-            Some(Kind::Window) => {
-                if let Some(stream) = self.running.read(|running| running.stream(call_id)) {
-                    stream.core.grant(frame.header.credit);
-                }
-            }
+            Some(Kind::Window) => self.grant(call_id, frame.header.credit),
             Some(Kind::Cancel) => {
                 if frame.header.message_size > 0 {
                     self.flow().forget(cost_of(frame.header.message_size));
@@ -265,8 +262,17 @@ impl Connection {
         Ok(())
     }
 
+    /// Adds credit for the messages of a stream, or with 0 for those of all streams together.
+    pub(super) fn grant(&self, call_id: u64, credit: u64) {
+        if call_id == 0 {
+            self.flow().grant(credit);
+        } else if let Some(stream) = self.running.read(|running| running.stream(call_id)) {
+            stream.core.grant(credit);
+        }
+    }
+
     /// Handles Cancel: notifies the call's method and drops the unsent rest of its reply.
-    fn cancel(&self, shared: &Shared, call_id: u64) {
+    pub(super) fn cancel(&self, shared: &Shared, call_id: u64) {
         if let Some(interrupted) = self.running.with(|running| running.cancel(call_id)) {
             shared.counters.cancelled.fetch_add(1, Ordering::Relaxed);
             interrupted.notify();

@@ -27,6 +27,12 @@ pub(in crate::server) enum Outbound {
         call_id: u64,
         message: Message,
     },
+    /// Metadata for the headers of a gRPC response.
+    #[cfg(feature = "grpc")]
+    Header {
+        call_id: u64,
+        entry: crate::metadata::MetadataEntry,
+    },
     /// More credit for a stream, or with 0 for all of them together.
     Window {
         call_id: u64,
@@ -73,6 +79,8 @@ impl Outbound {
         32 + match self {
             Outbound::Response { message, .. } | Outbound::Message { message, .. } => message.payload.len(),
             Outbound::Failure { status, .. } | Outbound::GoAway(status) => status.message().len(),
+            #[cfg(feature = "grpc")]
+            Outbound::Header { entry, .. } => entry.name.len() + entry.value.len(),
             Outbound::Window { .. }
             | Outbound::Stop { .. }
             | Outbound::Pong { .. }
@@ -117,6 +125,8 @@ impl Connection {
             Outbound::Message { call_id, message } => {
                 push_message(queue, header(Kind::Data, call_id), message)
             }
+            #[cfg(feature = "grpc")]
+            Outbound::Header { .. } => unreachable!("only a gRPC connection queues headers"),
             Outbound::Window { call_id, credit } => {
                 queue.push(HeaderRef { credit, ..header(Kind::Window, call_id) }, Bytes::new());
             }

@@ -4,6 +4,7 @@
 //! connection holds one frame, one call and one reply at most.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use fiber_runtime::{time, yield_now};
 
@@ -18,7 +19,7 @@ use crate::service::CallContext;
 use crate::status::{Code, Status};
 
 /// The longest message before the login. A longer one is refused, and its bytes are skipped.
-const MAX_MESSAGE_BYTES: usize = 4 << 10;
+pub(super) const MAX_MESSAGE_BYTES: usize = 4 << 10;
 
 /// Refused messages that may arrive in parts at the same time. One more ends the connection.
 const MAX_PARTIAL_MESSAGES: usize = 16;
@@ -41,12 +42,12 @@ impl Connection {
         admission: &dyn Admission,
         reader: &mut FrameReader,
         reserved: &mut Reserved,
+        mut idle_since: Instant,
     ) -> Result<(), Disconnect> {
         let limits = &shared.limits;
         let cx = self.context();
         let mut refusal = Status::refusal(Code::Unauthenticated, "the connection has not logged in");
         let mut idle = limits.handshake_timeout;
-        let mut idle_since = time::now();
         reader.decoder().set_max_payload(MAX_MESSAGE_BYTES.min(limits.frame.max_payload));
         loop {
             if self.has_greeted() && reader.decoder().is_at_header() {
