@@ -30,6 +30,21 @@ needs_namespaces() {
     unshare --net --mount --pid --fork true 2>/dev/null || skip 'needs root, and namespaces for the network, mounts and processes'
 }
 
+# Puts grpcurl on the PATH. Unless it is there, it is installed from conda-forge.
+needs_grpcurl() {
+    local prefix=$PWD/target/grpcurl
+    PATH=$PATH:$prefix/bin
+    ! command -v grpcurl >/dev/null || return 0
+    command -v micromamba >/dev/null || skip 'needs grpcurl, or micromamba'
+    micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge 'grpcurl=1.9' || fail 'cannot install grpcurl'
+}
+
+# Runs files of .ci/manual.d in one shell. Its processes, mounts and files end with it. The outer shell is the init process.
+read_manual() { # file...
+    unshare --net --mount --pid --kill-child --mount-proc \
+        bash -c 'trap exit INT TERM; "$@" & wait $!' init bash .ci/manual.d/reader.sh "$KVSERVER" "$@"
+}
+
 # Prints a name such as cpython-315. Installed packages have compiled modules, which fit only one version of Python.
 python_tag() { python3 -c 'import sys; print(sys.implementation.cache_tag)'; }
 
