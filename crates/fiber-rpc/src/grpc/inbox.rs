@@ -70,6 +70,11 @@ impl Inbox {
         self.check(u32::from_be_bytes([a, b, c, d]) as usize).map(Some)
     }
 
+    /// Whether all bytes of the first message have arrived.
+    pub(crate) fn has_first(&self) -> bool {
+        matches!(self.next_size(), Ok(Some(size)) if self.buffer.len() >= PREFIX + size)
+    }
+
     /// Whether bytes after the first message have arrived.
     pub(crate) fn has_second(&self) -> bool {
         matches!(self.next_size(), Ok(Some(size)) if self.buffer.len() > PREFIX + size)
@@ -80,8 +85,8 @@ impl Inbox {
     pub(crate) fn ask_for_rest(&mut self) -> Result<bool, BadMessage> {
         let whole = self.next_size()?.map(|size| PREFIX + size);
         let arrived = self.buffer.len().min(whole.unwrap_or(0));
-        if arrived > self.released && !self.has_ended {
-            // It fails only for a stream that has ended, which `fill` reports.
+        if arrived > self.released {
+            // It fails only for a stream that was reset, which `fill` reports.
             let _ = self.body.flow_control().release_capacity(arrived - self.released);
             self.released = arrived;
         }
@@ -143,5 +148,14 @@ impl Inbox {
 
     fn check(&self, size: usize) -> Result<usize, BadMessage> {
         if size <= self.limit { Ok(size) } else { Err(BadMessage::TooLarge { size, limit: self.limit }) }
+    }
+}
+
+impl Drop for Inbox {
+    /// h2 would keep the window of dropped bytes until the call has ended, which may take long.
+    fn drop(&mut self) {
+        if self.buffer.len() > self.released {
+            let _ = self.body.flow_control().release_capacity(self.buffer.len() - self.released);
+        }
     }
 }

@@ -11,9 +11,10 @@ use fiber_rpc::intercept::BearerAuth;
 use fiber_rpc::metrics::Outcome;
 use fiber_rpc::tls::PeerName;
 use fiber_rpc::{
-    CallContext, CallError, CallOptions, Caller, Channel, ChannelConfig, ChannelState, ClientStream, Code,
-    Compression, Incoming, MethodKind, NotSent, Outgoing, Protocol, Request, Server, ServerBuilder,
-    ServerHandle, ServerLimits, Service, ShutdownReport, Status, Unknown,
+    BalanceConfig, Balanced, CallContext, CallError, CallOptions, Caller, Channel, ChannelConfig,
+    ChannelState, ClientStream, Code, Compression, Incoming, MethodKind, NotSent, Outgoing, Policy, Protocol,
+    Request, Retry, RetryConfig, Server, ServerBuilder, ServerHandle, ServerLimits, Service, ShutdownReport,
+    Status, Unknown,
 };
 use fiber_runtime::sim::network;
 use fiber_runtime::{scope, spawn, time};
@@ -329,6 +330,43 @@ fn long_reply_does_not_hold_up_short_calls() {
         (0..10).for_each(|_| drop(channel.call(ANY, "echo", Bytes::new(), soon()).unwrap()));
         assert!(!long.is_finished());
         assert_eq!(long.wait().unwrap().payload.len(), 10_000_000);
+    });
+}
+
+#[test]
+fn requests_of_running_calls_hold_no_window() {
+    simulate(|| {
+        let (server, _) = start(Server::builder());
+        let channel = grpc(&server);
+        let wait =
+            |_| channel.call_async(Request::new(TALK, "wait", vec![0; 30_000], CallOptions::unlimited()));
+        let _pending = Vec::from_iter((0..400).map(wait));
+        eventually("three windows of requests have begun", || server.stats().calls_running == 400);
+    });
+}
+
+#[test]
+fn balancer_and_retries_hide_a_server_that_stops_and_one_that_declines() {
+    simulate(|| {
+        let full = ServerLimits { max_calls: 0, ..ServerLimits::default() };
+        let servers =
+            [Server::builder(), Server::builder(), Server::builder().limits(full)].map(|it| start(it).0);
+        let peers = servers.iter().map(|server| (server.local_addr(), grpc(server)));
+        let balanced =
+            Balanced::new(peers, BalanceConfig { policy: Policy::RoundRobin, ..BalanceConfig::default() });
+        let caller = Retry::new(balanced, RetryConfig::default());
+        for number in 0..60 {
+            if number == 30 {
+                servers[0].shutdown(soon());
+            }
+            caller.unary(Request::new(ANY, "echo", "", soon())).unwrap();
+            time::sleep(millis(1000));
+        }
+        let stats = servers.map(|server| server.stats());
+        assert!(
+            stats[0].calls > 0 && stats[0].calls + stats[1].calls == 60 && stats[2].overloaded > 0,
+            "{stats:?}"
+        );
     });
 }
 

@@ -245,6 +245,19 @@ fn requests_that_never_end_count_for_the_limits_and_time_out() {
 }
 
 #[test]
+fn message_of_a_stream_that_lacks_its_last_byte_counts_and_times_out() {
+    simulate(|| {
+        let server = limited(ServerLimits::default());
+        let mut peer = Raw::client(&server);
+        peer.send(&[head(1, TALK, "echo", &[]), frame(DATA, 0, 1, &message(0, &[0; 1000])[..1004])].concat());
+        time::sleep(millis(100));
+        assert_eq!((server.stats().calls_running, server.stats().call_bytes), (1, 1000));
+        time::sleep(Duration::from_secs(35));
+        assert_eq!((server.stats().calls_running, server.stats().call_bytes), (0, 0));
+    });
+}
+
+#[test]
 fn peer_that_takes_no_replies_gets_no_more_calls_and_is_disconnected() {
     // It grants no window, or it grants all and does not read its socket.
     for grants in [false, true] {

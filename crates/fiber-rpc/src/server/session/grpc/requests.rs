@@ -295,7 +295,7 @@ impl Session<'_> {
                 return Ok(false);
             }
             let size = inbox.next_size()?.unwrap_or(0);
-            if inbox.len() <= size || Reserved::is_long(size) {
+            if !inbox.has_first() || Reserved::is_long(size) {
                 self.await_message(call_id, "", (size, 0), due)?;
             }
             let Some(message) = inbox.take()? else { return Ok(false) };
