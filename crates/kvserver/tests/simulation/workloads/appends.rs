@@ -1,10 +1,14 @@
 //! Numbered appends and reads: in pipelines, `MULTI`, Lua and `ONCE`, by the Rust client, and as
 //! local reads. [`history`] has the invariant.
+//!
+//! Two pipelines *race* if they are sent at one moment, and each reads the key that the other
+//! writes. That shows a read which moves before or after a write of its own pipeline.
 
 use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
-use kv_client::ClerkError;
+use fiber_runtime::time;
+use kv_client::{Clerk, ClerkError};
 
 use super::history::{self, End, Operation};
 use super::session::{Outcome, Session, ask_healthy};
@@ -23,6 +27,9 @@ const WIDTH: usize = 6;
 /// The bound of local reads.
 const STALENESS: Duration = Duration::from_millis(800);
 
+/// The period with which pipelines race.
+const BEAT: Duration = Duration::from_millis(500);
+
 const APPEND_BOTH: &str =
     "return {redis.call('APPEND', KEYS[1], ARGV[1]), redis.call('APPEND', KEYS[2], ARGV[1])}";
 
@@ -35,10 +42,11 @@ struct Appends<'a> {
 
 pub(super) fn run(run: &Run) {
     let appends = Appends { run, history: Spin::default(), longest: Spin::default() };
-    concurrently(6, |client| match client {
+    concurrently(7, |client| match client {
         0 => appends.use_clerk(),
         1 => appends.read_locally(),
         2 if !run.evicts => appends.retry_once(),
+        3 => appends.race(),
         _ => appends.send_pipelines(),
     });
     let order = |key| {
@@ -58,36 +66,63 @@ fn suffix(number: usize) -> String {
     format!("{number:05},")
 }
 
+fn single_request(key: usize, number: usize, writes: bool) -> String {
+    if writes { format!("APPEND {} {}", name(key), suffix(number)) } else { format!("GET {}", name(key)) }
+}
+
 impl Appends<'_> {
     fn send_pipelines(&self) {
         let mut session = Session::new(self.run);
         while self.run.is_on() {
             let tag = below(TAGS.len());
-            let life = session.client().life.clone();
-            let began = trace::now();
-            let requests: Vec<_> = (0..pick(&[1, 1, 1, 2, 4, 12])).map(|_| self.draw_request(tag)).collect();
-            let outcomes = session.pipeline(&requests.iter().map(|(_, text)| &**text).collect::<Vec<_>>());
-            // A frozen node cannot know for how long a request has waited in its socket.
-            let latest = if life.has_run_since(began) { self.latest_effect() } else { Duration::MAX };
-            let mut after = None;
-            let mut needs = None;
-            for ((number, _), outcome) in requests.into_iter().zip(outcomes) {
-                let writes = self.history.lock(|history| {
-                    history[number].after = after;
-                    history[number].needs = needs;
-                    history[number].writes
-                });
-                after = Some(number);
-                // A write without a reply may have been rejected, too.
-                let may_be_rejected = self.run.evicts || trace::count("fault full-disk") > 0;
-                if writes
-                    && (outcome == Outcome::Refused || (outcome == Outcome::Unknown && !may_be_rejected))
-                {
-                    needs = Some(number);
-                }
-                self.end(number, outcome, latest);
-            }
+            self.send(&mut session, pick(&[1, 1, 1, 2, 4, 12]), |_| self.draw_request(tag));
             pause(1..400);
+        }
+    }
+
+    /// Each of two connections writes one key of a tag, and reads both keys before and after that.
+    fn race(&self) {
+        concurrently(2, |own| {
+            let mut session = Session::new(self.run);
+            while self.run.is_on() {
+                let beat = (trace::now().as_millis() / BEAT.as_millis()) as u32 + 1;
+                time::sleep(BEAT * beat - trace::now());
+                let first = 2 * (beat as usize % TAGS.len());
+                let length = pick(&[2, 6, 9]);
+                let write = below(length);
+                self.send(&mut session, length, |position| {
+                    let writes = position == write;
+                    let key = first + if writes || one_in(4) { own } else { 1 - own };
+                    let number = self.begin_single(key, writes);
+                    (number, single_request(key, number, writes))
+                });
+            }
+        });
+    }
+
+    /// Sends a pipeline of `length` requests. `draw` begins each operation, and returns its request.
+    fn send(&self, session: &mut Session<'_>, length: usize, draw: impl Fn(usize) -> (usize, String)) {
+        let life = session.client().life.clone();
+        let began = trace::now();
+        let requests: Vec<_> = (0..length).map(draw).collect();
+        let outcomes = session.pipeline(&requests.iter().map(|(_, text)| &**text).collect::<Vec<_>>());
+        // A frozen node cannot know for how long a request has waited in its socket.
+        let latest = if life.has_run_since(began) { self.latest_effect() } else { Duration::MAX };
+        let mut after = None;
+        let mut needs = None;
+        for ((number, _), outcome) in requests.into_iter().zip(outcomes) {
+            let writes = self.history.lock(|history| {
+                history[number].after = after;
+                history[number].needs = needs;
+                history[number].writes
+            });
+            after = Some(number);
+            // A write without a reply may have been rejected, too.
+            let may_be_rejected = self.run.evicts || trace::count("fault full-disk") > 0;
+            if writes && (outcome == Outcome::Refused || (outcome == Outcome::Unknown && !may_be_rejected)) {
+                needs = Some(number);
+            }
+            self.end(number, outcome, latest);
         }
     }
 
@@ -99,12 +134,12 @@ impl Appends<'_> {
     fn draw_request(&self, tag: usize) -> (usize, String) {
         let keys = if one_in(3) { vec![2 * tag, 2 * tag + 1] } else { vec![2 * tag + below(2)] };
         let names: Vec<String> = keys.iter().copied().map(name).collect();
+        let first = keys[0];
         let writes = !one_in(3);
         let number = self.begin(Operation { keys, writes, began: trace::now(), ..Operation::default() });
         let suffix = suffix(number);
         let text = match (&names[..], writes) {
-            ([key], false) => format!("GET {key}"),
-            ([key], true) => format!("APPEND {key} {suffix}"),
+            ([_], _) => single_request(first, number, writes),
             ([one, two], true) if one_in(2) => {
                 format!("MULTI\nAPPEND {one} {suffix}\nAPPEND {two} {suffix}\nEXEC")
             }
@@ -139,29 +174,34 @@ impl Appends<'_> {
         }
     }
 
+    /// Several fibers use the clerk at one moment, so that their requests share calls.
     fn use_clerk(&self) {
         let clerk = self.run.cluster.clerk(below(self.run.cluster.layout.shards));
         while self.run.is_on() {
-            let key = below(KEYS);
-            let writes = !one_in(3);
-            let number = self.begin_single(key, writes);
-            let result = if writes {
-                clerk.append(name(key), suffix(number)).map(|length| Value::Integer(length as i64))
-            } else {
-                let text = |value: bytes::Bytes| Value::Text(String::from_utf8(value.into()).unwrap());
-                clerk.get(name(key)).map(|value| value.map_or(Value::Null, text))
-            };
-            tracing::trace!(number, ?result, "clerk");
-            let outcome = match result {
-                Ok(value) => Outcome::Done(value),
-                Err(ClerkError::NotAppended { .. }) => Outcome::Refused,
-                Err(ClerkError::OutcomeUnknown { .. }) => Outcome::Unknown,
-                Err(ClerkError::Invalid { message }) => Outcome::of(Value::Error(message)),
-                Err(error) => panic!("the clerk gets {error}"),
-            };
-            self.end(number, outcome, Duration::MAX);
-            pause(1..400);
+            concurrently(pick(&[1, 1, 3, 8]), |_| self.ask_clerk(&clerk));
+            pause(1..600);
         }
+    }
+
+    fn ask_clerk(&self, clerk: &Clerk) {
+        let key = below(KEYS);
+        let writes = !one_in(3);
+        let number = self.begin_single(key, writes);
+        let result = if writes {
+            clerk.append(name(key), suffix(number)).map(|length| Value::Integer(length as i64))
+        } else {
+            let text = |value: bytes::Bytes| Value::Text(String::from_utf8(value.into()).unwrap());
+            clerk.get(name(key)).map(|value| value.map_or(Value::Null, text))
+        };
+        tracing::trace!(number, ?result, "clerk");
+        let outcome = match result {
+            Ok(value) => Outcome::Done(value),
+            Err(ClerkError::NotAppended { .. }) => Outcome::Refused,
+            Err(ClerkError::OutcomeUnknown { .. }) => Outcome::Unknown,
+            Err(ClerkError::Invalid { message }) => Outcome::of(Value::Error(message)),
+            Err(error) => panic!("the clerk gets {error}"),
+        };
+        self.end(number, outcome, Duration::MAX);
     }
 
     /// A local read is like a linearizable one that began earlier by its bound, and that follows
@@ -179,12 +219,7 @@ impl Appends<'_> {
                 let began = if writes { trace::now() } else { trace::now().saturating_sub(bound) };
                 let number =
                     self.begin(Operation { keys: vec![key], writes, began, after, ..Operation::default() });
-                let request = if writes {
-                    format!("APPEND {} {}", name(key), suffix(number))
-                } else {
-                    format!("GET {}", name(key))
-                };
-                let outcome = session.ask(&request);
+                let outcome = session.ask(&single_request(key, number, writes));
                 if matches!(outcome, Outcome::Done(_)) {
                     after = Some(number);
                 }
