@@ -58,7 +58,7 @@ impl KvMachine {
             if changes.len() > 1 {
                 // Most entries use one database.
                 let database = self.contents.database(set.change(changes.start).database());
-                database.prefetch_hashes(set.changes(changes).filter(|it| !it.is_edit()).map(Changed::hash));
+                database.prefetch_hashes(set.changes(changes).map(Changed::hash));
             }
             for entry in some {
                 if entry.index > storing.skips_until {
