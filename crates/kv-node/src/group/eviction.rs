@@ -4,7 +4,7 @@
 //! As in Redis, five keys are drawn for each one that is evicted. They are drawn in hundreds, as a
 //! run of neighbours in the table, and each run begins where the last one has ended. The table is
 //! ordered by hashes, so a run is a random sample, and it needs no lookups. If few keys have a TTL,
-//! the `volatile-` policies draw from the index of those.
+//! the `volatile-` policies draw pages from the expiry index.
 //!
 //! Each page keeps the usage of its keys, because a separate table or a random draw would cost a
 //! cache miss for each sampled key. Reads are not in the log, so a new leader knows only the order
@@ -253,9 +253,7 @@ impl Pool {
         let share = |keys: usize| (keys * SAMPLE_KEYS + random::below(total)) / total;
         for &(number, database, counts) in &population.stored {
             if self.policy.needs_ttl && counts.ending * SPARSE_SHARE < counts.keys {
-                let keys = (0..share(counts.ending as usize)).filter_map(|_| database.sample(true));
-                let keys = Vec::from_iter(keys);
-                database.prefetch(keys.iter());
+                let keys = database.sample_expiring(share(counts.ending as usize));
                 self.add_named(write_batch, keys.iter().map(|key| (number, key)));
             } else {
                 self.add_run(write_batch, number, database, share(counts.keys as usize));

@@ -58,9 +58,6 @@ pub struct DatabaseCounts {
     /// The memory of the records and values; 0 unless a store has counted it.
     #[doc(hidden)]
     pub record_bytes: u64,
-    /// The memory of the index of deadlines.
-    #[doc(hidden)]
-    pub index_bytes: u64,
 }
 
 /// Equal states have equal counts, whatever memory they take.
@@ -78,9 +75,9 @@ impl DatabaseCounts {
     /// The memory that the database takes. It falls as soon as keys are removed, and may differ a
     /// little between nodes. For counts that no store has made it is an estimate.
     pub fn memory_bytes(&self) -> u64 {
-        const DEADLINE_BYTES: u64 = 24;
+        const DEADLINE_BYTES: u64 = 16;
         if self.record_bytes > 0 || self.keys == 0 {
-            return self.record_bytes + self.index_bytes;
+            return self.record_bytes;
         }
         self.bytes + self.keys * Self::KEY_BYTES + self.ending * DEADLINE_BYTES
     }

@@ -9,8 +9,6 @@ use fiber_runtime::sync::Spin;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::slots::{SLOTS, Sizes, Slots};
 
-use super::summary::Counts;
-
 /// A number of keys for each database.
 pub(crate) type Keys = [u64; DATABASES as usize];
 
@@ -85,18 +83,12 @@ impl Census {
         })
     }
 
-    /// Returns the memory that some slots take now, in all databases. Each key has an equal share
-    /// of the indices in `counts`.
-    pub(crate) fn sizes(&self, slots: &Slots, counts: &Counts) -> Option<Sizes> {
+    /// Returns the memory that some slots take now, in all databases.
+    pub(crate) fn sizes(&self, slots: &Slots) -> Option<Sizes> {
         let slots = slots.ranges().into_iter().flatten();
-        let shares = counts.map(|counts| counts.index_bytes.div_ceil(counts.keys.max(1)).cast_signed());
         let used: Vec<(u16, u64)> = self.read(|table| {
-            let databases: Vec<_> =
-                table.sizes.iter().zip(shares).filter(|(sizes, _)| !sizes.is_empty()).collect();
-            let bytes = |slot: u16| -> u64 {
-                let sizes = databases.iter().map(|(sizes, share)| (sizes[usize::from(slot)], *share));
-                sizes.map(|(size, share)| (size.bytes + size.keys * share) as u64).sum()
-            };
+            let databases: Vec<_> = table.sizes.iter().filter(|sizes| !sizes.is_empty()).collect();
+            let bytes = |slot: u16| databases.iter().map(|sizes| sizes[usize::from(slot)].bytes as u64).sum();
             slots.map(|slot| (slot, bytes(slot))).filter(|(_, bytes)| *bytes > 0).collect()
         })?;
         Some(used.into_iter().collect())

@@ -25,7 +25,7 @@ use kv_protocol::command::read::KeyPageBuilder;
 use kv_protocol::command::reserved::RESERVED_DATABASE;
 use kv_values::value::Mover;
 
-use super::due::{self, Due};
+use super::due::Entry;
 use super::footprint::Footprint;
 use super::horizon::Horizon;
 use super::item::{Datum, Item};
@@ -63,10 +63,6 @@ pub struct Database {
     past: Past,
     preserved: Preserved,
     names: Names,
-    /// The entries that the [expiry index](super::deadlines) has for the keys with a TTL.
-    volatile: Spin<Arc<KeySet>>,
-    /// Its entries for the hashes of which only fields expire.
-    volatile_fields: Spin<Arc<KeySet>>,
     /// The newest revision that has removed all keys at once. Versions before it are removed later,
     /// see [`Database::sweep`].
     emptied: AtomicU64,
@@ -100,7 +96,6 @@ pub(crate) struct Share {
     /// See [`Footprint::bytes`].
     pub(crate) memory_bytes: u64,
     pub(crate) deadline: u64,
-    pub(crate) due: Due,
     pub(crate) hash: u64,
 }
 
@@ -154,8 +149,6 @@ impl Database {
             past: Past::new(),
             preserved: Preserved::default(),
             names: Names::new(number == RESERVED_DATABASE),
-            volatile: Spin::new(Arc::new(KeySet::new())),
-            volatile_fields: Spin::new(Arc::new(KeySet::new())),
             emptied: AtomicU64::new(0),
             emptied_before: Spin::new(Vec::new()),
             pass: Spin::default(),
@@ -172,39 +165,65 @@ impl Database {
         self.past.memory_bytes() as u64 + self.preserved.memory_bytes()
     }
 
-    pub(super) fn set_volatile(&self, entries: Arc<KeySet>, of_fields: Arc<KeySet>) {
-        self.volatile.lock(|volatile| *volatile = entries);
-        self.volatile_fields.lock(|volatile| *volatile = of_fields);
+    /// No key or field expires before this time; `u64::MAX` if none has a deadline.
+    #[inline]
+    pub(crate) fn first_due(&self) -> u64 {
+        self.newest.deadlines.first()
     }
 
-    /// Calls `visit` for each key that may have expired at `time`, or whose fields may have, until
-    /// it returns false. The caller has a pin, so that the index is not discarded.
-    pub(super) fn visit_due(&self, time: u64, mut visit: impl FnMut(&[u8]) -> bool) {
-        for entries in [&self.volatile_fields, &self.volatile] {
-            entries.lock(|entries| Arc::clone(entries)).visit(Bound::Unbounded, |entry| {
-                let (due, key) = due::parts(entry);
-                due <= time && visit(key)
+    /// See [`Table::next_due`].
+    pub(crate) fn next_due(&self, time: u64) -> Option<Entry> {
+        self.newest.next_due(time)
+    }
+
+    /// See [`Table::prefetch_due`].
+    pub(crate) fn prefetch_due(&self, time: u64, each: impl FnMut(&[u8])) {
+        self.newest.prefetch_due(time, each);
+    }
+
+    /// See [`Table::refresh`].
+    pub(crate) fn refresh_deadlines(&self, cursor: u64) -> Option<u64> {
+        self.newest.refresh(cursor)
+    }
+
+    /// See [`Table::visit_all_due`].
+    pub(crate) fn visit_all_due(&self, time: u64, visit: impl FnMut(&[u8], Held<'_>) -> bool) {
+        self.newest.visit_all_due(time, visit);
+    }
+
+    /// See [`Table::visit_first_due`].
+    pub(crate) fn visit_first_due(&self, time: u64, mut visit: impl FnMut(&[u8]) -> bool) {
+        self.newest.visit_first_due(time, |key, _| visit(key));
+    }
+
+    /// Returns a random key. It may have changed or be gone.
+    pub(super) fn sample(&self) -> Option<Bytes> {
+        self.newest.sample().map(Bytes::from)
+    }
+
+    /// Returns about `count` random keys that have a deadline, or whose fields have one.
+    pub fn sample_expiring(&self, count: usize) -> Vec<Bytes> {
+        let mut keys = Vec::with_capacity(count);
+        for _ in 0..count {
+            self.newest.visit_some_due(|key, _| {
+                keys.push(Bytes::copy_from_slice(key));
+                true
             });
+            if keys.len() >= count {
+                break;
+            }
         }
+        keys
     }
 
-    /// Returns a random one of all keys, or of those with a TTL. It may have changed or be gone.
-    /// The caller has a pin, so that the index is not discarded.
-    pub fn sample(&self, needs_ttl: bool) -> Option<Bytes> {
-        if !needs_ttl {
-            return self.newest.sample().map(Bytes::from);
-        }
-        let entry = self.volatile.lock(|entries| Arc::clone(entries)).sample()?;
-        Some(Bytes::copy_from_slice(due::parts(&entry).1))
-    }
-
-    /// Calls `visit` for each key that [`Database::sample`] may return, until it returns false.
+    /// Calls `visit` for all keys, or for those with a TTL, and maybe for others, until it returns
+    /// false.
     pub fn visit_names(&self, needs_ttl: bool, mut visit: impl FnMut(&[u8]) -> bool) {
-        if !needs_ttl {
-            return self.newest.visit(0, |_, key, _| visit(key));
+        if needs_ttl {
+            self.newest.visit_all_due(u64::MAX, |key, _| visit(key));
+        } else {
+            self.newest.visit(0, |_, key, _| visit(key));
         }
-        let entries = self.volatile.lock(|entries| Arc::clone(entries));
-        entries.visit(Bound::Unbounded, |entry| visit(due::parts(entry).1));
     }
 
     /// Calls `visit` for the newest keys among `records` records from the hash `cursor` on, until
@@ -694,6 +713,7 @@ impl Database {
             all.drain(..needed);
             all.push(revision);
         });
+        self.newest.deadlines.flush(revision);
         let former = self.emptied.swap(revision, Ordering::Release);
         assert!(former <= revision, "entry {revision} empties a database after entry {former}");
     }
@@ -813,8 +833,7 @@ impl Database {
         let (has_more, next) = match cursor {
             MoveCursor::Table(from) => (self.newest.relocate(from, mover), MoveCursor::Deadlines(Vec::new())),
             MoveCursor::Deadlines(from) => {
-                let entries = self.volatile.lock(|entries| Arc::clone(entries));
-                (entries.relocate(from, mover), MoveCursor::Names(Vec::new()))
+                (self.newest.deadlines.entries.relocate(from, mover), MoveCursor::Names(Vec::new()))
             }
             MoveCursor::Names(from) => {
                 return self.names.peek().is_some_and(|keys| keys.relocate(from, mover));

@@ -23,7 +23,7 @@ use super::summary::Summary;
 
 /// To load a key, its TTL, and a KiB of memory.
 const LOAD_KEY_NS: u64 = 80;
-const LOAD_TTL_NS: u64 = 250;
+const LOAD_TTL_NS: u64 = 20;
 const LOAD_KIB_NS: u64 = 1700;
 
 /// To read a KiB of the log twice: when it is opened, and for the replay.
@@ -35,7 +35,7 @@ const ALLOCATED_KIB_NS: u64 = 600;
 
 /// To write a key. A TTL and a removal add to that.
 const WRITE_NS: u64 = 600;
-const TTL_NS: u64 = 1500;
+const TTL_NS: u64 = 100;
 const REMOVAL_NS: u64 = 1200;
 
 /// See the module's documentation. Only the state machine counts, and the counts publish nothing.

@@ -5,9 +5,9 @@
 //! | the record in its [page](super::page) | from the lengths, with the average unused room |
 //! | a long value | from its length and the size classes of the allocator |
 //! | a large collection | its trees count their nodes |
-//! | the index of deadlines | its [`KeySet`](super::keyset::KeySet) counts its blocks |
+//! | the index of deadlines | from the lengths, as a share of the entry of a page |
 //!
-//! The shapes of trees and blocks depend on a node's history, so the sums differ a little between
+//! The shapes of trees depend on a node's history, so the sums differ a little between
 //! nodes. Only the leader decides by them, and applying an entry never does.
 
 use kv_values::value::{Value, allocation_bytes};
@@ -22,11 +22,15 @@ const RECORD_BYTES: usize = 19;
 /// A deadline in a record.
 const DEADLINE_BYTES: usize = 8;
 
+/// What a page takes for its entry in the index of deadlines, beside two copies of a key.
+const ENTRY_BYTES: usize = 48;
+
+/// The records of an average page take this much, and at least the second number each.
+const PAGE_BYTES: usize = 4096;
+const MIN_SHARE_BYTES: usize = 128;
+
 /// What counts the users of a long value.
 const OWNER_BYTES: usize = 32;
-
-/// What an entry of an index has beside the key, with its share of the block.
-const INDEX_BYTES: usize = 12;
 
 // A page would lose the index, and with it a part of what was counted for the value.
 const _: () = assert!(MAX_PACKED_BYTES <= kv_values::value::MAX_UNINDEXED_BYTES);
@@ -52,15 +56,12 @@ impl Footprint {
     pub fn bytes(self, database: u8, key: &[u8]) -> u64 {
         let length = counted_bytes(database, key, self.value_bytes) as usize;
         if self.tree_bytes.is_none() && length <= MAX_PACKED_BYTES {
-            return with_slack(RECORD_BYTES + length + usize::from(self.has_ttl) * DEADLINE_BYTES) as u64;
+            let entry_share = || (ENTRY_BYTES + 2 * key.len()) * length.max(MIN_SHARE_BYTES) / PAGE_BYTES;
+            let ttl_bytes = if self.has_ttl { DEADLINE_BYTES + entry_share() } else { 0 };
+            return with_slack(RECORD_BYTES + length + ttl_bytes) as u64;
         }
         let value = self.tree_bytes.unwrap_or_else(|| OWNER_BYTES + allocation_bytes(length - key.len()));
         (with_slack(RECORD_BYTES + size_of::<Large>()) + allocation_bytes(key.len()) + value) as u64
-    }
-
-    /// What a key takes in the index of deadlines if it shares no prefix with its neighbours.
-    pub fn max_index_bytes(self, key: &[u8]) -> u64 {
-        if self.has_ttl { with_slack(INDEX_BYTES + key.len()) as u64 } else { 0 }
     }
 }
 

@@ -95,16 +95,11 @@ impl std::fmt::Debug for KeySet {
 
 impl KeySet {
     pub(super) fn new() -> KeySet {
-        KeySet { blocks: Spin::new(Blocks::from_iter([(Lower::new(), vec![0])])) }
+        KeySet { blocks: Spin::new(Blocks::empty()) }
     }
 
     pub(super) fn len(&self) -> usize {
         self.blocks.lock(|blocks| blocks.keys())
-    }
-
-    /// The memory of its keys.
-    pub(super) fn memory_bytes(&self) -> u64 {
-        self.blocks.lock(|blocks| if blocks.keys() > 0 { blocks.memory_bytes() as u64 } else { 0 })
     }
 
     /// Adds a key. False if it was there.
@@ -180,20 +175,6 @@ impl KeySet {
         self.blocks.lock(|blocks| Some(read(blocks.iter().find_map(|(_, block)| entry(block, 1))?.rest)))
     }
 
-    /// Calls `visit` for the smallest keys until it returns false, under the lock.
-    pub(super) fn visit_first(&self, mut visit: impl FnMut(&[u8]) -> bool) {
-        self.blocks.lock(|blocks| {
-            for (_, block) in blocks.iter() {
-                let mut keys = Walk::new(block);
-                while keys.advance() {
-                    if !visit(&keys.key) {
-                        return;
-                    }
-                }
-            }
-        });
-    }
-
     /// Returns a key at random, each about as likely as the others. It may fail to find one.
     pub(super) fn sample(&self) -> Option<Vec<u8>> {
         /// A block is taken with the probability of how full it is, and the last one in any case.
@@ -214,10 +195,9 @@ impl KeySet {
         self.blocks.lock(|blocks| blocks.relocate(from, mover))
     }
 
-    /// Frees the memory of about `keys` keys. After this the set can only be freed. False at the
-    /// end.
-    pub(super) fn discard(&self, keys: usize) -> bool {
-        (0..keys.div_ceil(MAX_KEYS)).all(|_| self.blocks.lock(Blocks::discard_one))
+    pub(super) fn clear(&self) {
+        let empty = Blocks::empty();
+        drop(self.blocks.lock(|blocks| std::mem::replace(blocks, empty)));
     }
 
     /// Calls `visit` for each key from `from` on, in ascending order, until it returns false. A key

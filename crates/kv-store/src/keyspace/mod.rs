@@ -51,7 +51,7 @@
 // The keys of one database.
 pub mod database;
 pub(crate) mod database_set;
-pub mod deadlines;
+mod deadlines;
 pub(crate) mod due;
 pub mod footprint;
 pub(crate) mod horizon;

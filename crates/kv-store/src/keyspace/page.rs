@@ -22,6 +22,7 @@ use bytes::Bytes;
 use fiber_runtime::cache::prefetch;
 use kv_values::value::{Collection, Kind, Mover, Outline, Progress, Value};
 
+use super::due::Earliest;
 use super::item::{Datum, Item};
 use super::usage::Usage;
 
@@ -221,6 +222,7 @@ pub(crate) struct Page {
     bodies: Vec<u8>,
     large: Vec<Large>,
     usages: Vec<Usage>,
+    pub(super) earliest: Earliest,
 }
 
 /// A record without a body.
@@ -294,6 +296,28 @@ impl Page {
             let record = self.record(index);
             visit(self.heads[index].sort_key(), record.key(), record.held())
         })
+    }
+
+    /// Counts the records for which `due` returns a time, and returns the first of them by that time
+    /// and the key.
+    #[inline(always)]
+    pub(super) fn earliest_key(&self, due: impl Fn(&Held<'_>) -> u64) -> (u32, Option<(u64, &[u8])>) {
+        self.prefetch_records();
+        let mut count = 0;
+        let mut first: Option<(u64, &[u8])> = None;
+        let mut large = self.large.iter();
+        for index in 0..self.heads.len() {
+            let record = match self.body(index) {
+                [] => Record::Large(large.next().expect("a record without a body is large")),
+                body => Record::Packed(body),
+            };
+            let time = due(&record.held());
+            count += u32::from(time != 0);
+            if time != 0 && first.is_none_or(|first| time <= first.0 && (time, record.key()) < first) {
+                first = Some((time, record.key()));
+            }
+        }
+        (count, first)
     }
 
     /// Returns the records from `sort_key` on, each with its sort key and its usage.
@@ -512,6 +536,7 @@ impl Page {
             bodies: self.bodies[start..].to_vec(),
             large: self.large.split_off(self.large_before(index)),
             usages: self.usages.split_off(index.min(self.usages.len())),
+            earliest: Earliest::default(),
         };
         self.heads.truncate(index);
         self.bodies.truncate(start);
@@ -585,6 +610,11 @@ impl Page {
             if mover.is_spent() {
                 return true;
             }
+        }
+        if let Some(name) = &mut self.earliest.name
+            && (mover.takes(&**name) || name.key.spilled() && mover.takes(&name.key[..]))
+        {
+            *name = name.clone();
         }
         mover.list(&mut self.heads);
         mover.list(&mut self.usages);

@@ -16,6 +16,7 @@
 //! keys do without it, and those of up to 65,536 prefetch only the last step. Apply gains
 //! from it sooner than the lookups of commands, which do without it up to 24,576 keys.
 
+mod expiry;
 mod loading;
 
 pub(crate) use loading::Pages;
@@ -28,6 +29,7 @@ use kv_protocol::command::random;
 use kv_values::tunable::Tunable;
 use kv_values::value::{Mover, Shared};
 
+use super::deadlines::Deadlines;
 use super::page::{Held, Near, Page, PageCursor, Record, insert_tightly};
 use super::usage::Usage;
 
@@ -65,6 +67,7 @@ pub(super) struct Table {
     shards: Box<[Spin<Shard>; 1 << SHARD_BITS]>,
     /// Changed by the writer alone.
     records: AtomicUsize,
+    pub(super) deadlines: Deadlines,
 }
 
 /// Whether every step of a lookup waits for memory in a table with `records` records.
@@ -131,7 +134,7 @@ impl Table {
         // An array would pass through the stack of a fiber.
         let shards: Box<[_]> = (0..1 << SHARD_BITS).map(|_| Spin::new(Vec::new())).collect();
         let Ok(shards) = shards.try_into() else { unreachable!("the shards were counted") };
-        Table { shards, records: AtomicUsize::new(0) }
+        Table { shards, records: AtomicUsize::new(0), deadlines: Deadlines::new() }
     }
 
     fn shard(&self, hash: u64) -> &Spin<Shard> {
@@ -277,8 +280,12 @@ impl Table {
                 }
                 let (index, near) = locate(shard, sort_key);
                 let page = own(&mut shard[index].1);
+                let mut old_due = 0;
                 let kept = match page.find(sort_key, near, key) {
                     Ok((position, record)) => {
+                        if page.earliest.time != 0 {
+                            old_due = self.deadlines.due(&record.held());
+                        }
                         let kept = keep(record);
                         page.replace(position, key, new);
                         Some(kept)
@@ -289,8 +296,9 @@ impl Table {
                         None
                     }
                 };
+                self.deadlines.change(page, key, old_due, self.deadlines.due(new));
                 if page.is_overfull() {
-                    divide(shard, index);
+                    divide(shard, index, &self.deadlines);
                 }
                 kept
             },
@@ -304,10 +312,12 @@ impl Table {
             if record.held().revision != revision {
                 return None;
             }
+            let due = self.deadlines.due(&record.held());
             let page = Shared::make_mut(&mut shard[index].1);
             let old = page.remove(position);
+            self.deadlines.change(page, key, due, 0);
             if page.is_small() {
-                join(shard, index);
+                join(shard, index, &self.deadlines);
             }
             Some(old)
         });
@@ -319,23 +329,24 @@ impl Table {
     /// order, until it returns false. The last bits of the hash are 0. `visit` may suspend the
     /// fiber.
     pub(super) fn visit(&self, from: u64, mut visit: impl FnMut(u64, &[u8], Held<'_>) -> bool) {
-        self.visit_pages(from, |base, from, page| {
+        self.visit_pages(from, true, |base, from, page| {
             page.visit(from, |sort_key, key, held| visit(base | sort_key << UNUSED_BITS, key, held))
         });
     }
 
     /// As [`Table::visit`], with the usage of each record.
     pub(super) fn visit_usages(&self, from: u64, mut visit: impl FnMut(u64, Record<'_>, Usage) -> bool) {
-        self.visit_pages(from, |base, from, page| {
+        self.visit_pages(from, true, |base, from, page| {
             page.usages(from)
                 .all(|(sort_key, record, usage)| visit(base | sort_key << UNUSED_BITS, record, usage))
         });
     }
 
     /// Calls `visit` for each page from a hash on, until it returns false. `visit` also gets the
-    /// first hash of the shard, and the first sort key that is wanted.
+    /// first hash of the shard, and the first sort key that is wanted. The records of the next pages
+    /// are prefetched if it `reads_all`.
     #[inline(always)]
-    fn visit_pages(&self, from: u64, mut visit: impl FnMut(u64, u64, &Page) -> bool) {
+    fn visit_pages(&self, from: u64, reads_all: bool, mut visit: impl FnMut(u64, u64, &Page) -> bool) {
         let first = from >> (64 - SHARD_BITS);
         let mut from = sort_key(from);
         let mut pages = 0;
@@ -345,7 +356,7 @@ impl Table {
                     let index = (!shard.is_empty()).then(|| page_index(shard, from))?;
                     shard.get(index + 1).into_iter().for_each(|(_, next)| prefetch::<Page>(next));
                     pages += 1;
-                    if pages > SHORT_WALK_PAGES {
+                    if reads_all && pages > SHORT_WALK_PAGES {
                         prefetch_after(shard, index);
                     }
                     Some((Shared::clone(&shard[index].1), shard.get(index + 1).map(|(first, _)| *first)))
@@ -416,21 +427,30 @@ fn own(page: &mut Shared<Page>) -> &mut Page {
 
 /// Divides a page that has become too large.
 #[cold]
-fn divide(shard: &mut Shard, index: usize) {
+fn divide(shard: &mut Shard, index: usize, deadlines: &Deadlines) {
     let (from, page) = &mut shard[index];
-    let Some((first, second)) = Shared::make_mut(page).divide() else { return };
+    let page = Shared::make_mut(page);
+    let Some((first, mut second)) = page.divide() else { return };
     assert!(first > *from, "the page from {from} is divided at {first}");
+    if deadlines.time_of(page).is_some() {
+        deadlines.refile(page);
+        deadlines.refile(&mut second);
+    }
     insert_tightly(shard, index + 1, (first, Shared::new(second)));
 }
 
 /// Joins a page that has become small with a neighbour.
-fn join(shard: &mut Shard, index: usize) {
+fn join(shard: &mut Shard, index: usize, deadlines: &Deadlines) {
     for left in [Some(index), index.checked_sub(1)].into_iter().flatten() {
         let Some((_, right)) = shard.get(left + 1) else { continue };
         let right = Shared::clone(right);
         let is_joined = Shared::make_mut(&mut shard[left].1).join(&right);
         if is_joined {
             shard.remove(left + 1);
+            if deadlines.time_of(&right).is_some() {
+                deadlines.unfile(Shared::make_mut(&mut { right }));
+                deadlines.refile(own(&mut shard[left].1));
+            }
             break;
         }
     }

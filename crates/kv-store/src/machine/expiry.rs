@@ -8,11 +8,14 @@
 //! The expired fields of a hash are one step, however many they are. A large hash only masks them.
 //! Each publication frees some masked fields, which is no part of the state.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kv_values::value::Value;
 
 use super::KvMachine;
 use super::garbage::Version;
+use super::publication::STEP_PAUSE;
 use super::share::share;
 use crate::keyspace::change_set::Changed;
 use crate::keyspace::key::HashedKey;
@@ -31,9 +34,8 @@ pub(super) const MAX_PURGED: usize = 1024;
 impl KvMachine {
     /// Whether a key of a database has expired and waits to be removed.
     #[inline]
-    pub(super) fn finds_expired(&mut self, database: u8) -> bool {
-        self.has_expired_keys(database)
-            && self.databases[usize::from(database)].deadlines.is_reached(self.time)
+    pub(super) fn finds_expired(&self, database: u8) -> bool {
+        self.has_expired_keys(database) && self.contents.database(database).next_due(self.time).is_some()
     }
 
     pub(super) fn set_time(&mut self, index: u64, time: u64) {
@@ -51,8 +53,8 @@ impl KvMachine {
     pub(super) fn remove_expired(&mut self, index: u64) {
         let mut left = EXPIRY_STEP;
         for database in self.used {
-            while left > 0 && self.finds_expired(database) {
-                left -= self.remove_first(index, database, left.min(PREFETCH_KEYS));
+            if self.has_expired_keys(database) {
+                left -= self.remove_first(index, database, left);
             }
         }
         if left == 0 {
@@ -64,12 +66,28 @@ impl KvMachine {
     /// Removes the first expired keys of a database, up to `most`. Returns their number.
     #[inline(never)]
     fn remove_first(&mut self, index: u64, database: u8, most: usize) -> usize {
-        let entries = self.databases[usize::from(database)].deadlines.reached(self.time, most);
-        let keys = Vec::from_iter(entries.iter().map(|entry| HashedKey::from(due::parts(entry).1)));
-        keys.iter().for_each(|key| self.contents.departed.prefetch(database, key.bytes));
-        self.contents.database(database).prefetch_hashes(keys.iter().map(|key| key.hash));
-        keys.iter().for_each(|key| self.expire(index, database, *key));
-        keys.len()
+        for count in 0..most {
+            let keys = self.contents.database(database);
+            let Some(next) = keys.next_due(self.time) else { return count };
+            if count.is_multiple_of(PREFETCH_KEYS) {
+                keys.prefetch_due(self.time, |key| self.contents.departed.prefetch(database, key));
+            }
+            self.expire(index, database, due::parts(&next).1.into());
+        }
+        most
+    }
+
+    /// Replaces some entries of the expiry indices, if many are stale. Returns when to go on.
+    pub(super) fn refresh_deadlines(&mut self) -> Option<Duration> {
+        let mut pause = None;
+        for database in self.used {
+            let cursor = &mut self.databases[usize::from(database)].stale_cursor;
+            if let Some(next) = self.contents.database(database).refresh_deadlines(*cursor) {
+                *cursor = next;
+                pause = Some(STEP_PAUSE);
+            }
+        }
+        pause
     }
 
     /// Removes what has expired of the keys that a detailed entry names.
@@ -155,7 +173,7 @@ impl KvMachine {
     /// Whether some keys or fields of a database may have expired, and were not removed yet.
     #[inline]
     pub(super) fn has_expired_keys(&self, database: u8) -> bool {
-        self.databases[usize::from(database)].deadlines.first() <= self.time
+        self.contents.database(database).first_due() <= self.time
     }
 
     /// What a key holds, if it is one of them.

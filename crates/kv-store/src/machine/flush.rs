@@ -2,7 +2,7 @@
 //!
 //! A flush takes constant time, because it only records a revision before which no key exists.
 
-use super::{KvMachine, Totals};
+use super::KvMachine;
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::contents::Contents;
 use crate::keyspace::{Hidden, RESERVED_DATABASE};
@@ -24,8 +24,7 @@ impl KvMachine {
         if totals.counts.keys == 0 {
             return;
         }
-        let Totals { counts, deadlines, .. } =
-            std::mem::replace(totals, Totals::new(self.contents.database(database)));
+        let counts = std::mem::take(totals).counts;
         if database == RESERVED_DATABASE {
             // The entry sets the reserved keys again.
             self.hidden = Hidden::default();
@@ -42,7 +41,7 @@ impl KvMachine {
         if let Some(counter) = &mut self.shard.counter {
             counter.empty(database);
         }
-        self.sweeps.push(database, index, deadlines, counts.record_bytes);
+        self.sweeps.push(database, index, counts.record_bytes);
         self.revision = index;
     }
 

@@ -11,6 +11,7 @@
 use bytes::Bytes;
 use kv_protocol::slots::{Ownership, Phase, Slots, slot};
 use kv_protocol::turn;
+use kv_values::value::Pace;
 
 use super::KvMachine;
 use crate::keyspace::apply_events::ApplyEvent;
@@ -96,11 +97,13 @@ impl KvMachine {
         if !self.store.changes().keeps_all() {
             return;
         }
-        let deadlines = &self.databases[0].deadlines;
-        let mut sizes = (0..).map(|doublings| 1024 << doublings);
-        let all =
-            sizes.find_map(|most| Some(deadlines.entries_until(time, most)).filter(|it| it.len() < most));
-        for key in turn::paced(all.iter().flatten().map(|entry| due::parts(entry).1)) {
+        let mut all = Vec::new();
+        self.contents.database(0).visit_all_due(time, |key, held| {
+            all.extend(held.string.map(|value| due::entry(value.due(), key)));
+            true
+        });
+        Pace::sort_in_turns(&mut all, Ord::cmp);
+        for key in turn::paced(all.iter().map(|entry| due::parts(entry).1)) {
             let found = self.contents.database(0).read(key.into(), u64::MAX, |_, held| held.deadline);
             match found.filter(|_| slots.contains(slot(key))) {
                 Some(deadline) if (1..=time).contains(&deadline) => self.fresh.note_removed(self.index, key),

@@ -57,9 +57,7 @@ use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::capture::Captured;
 use crate::keyspace::changes::Fresh;
 use crate::keyspace::contents::Contents;
-use crate::keyspace::database::Database;
 use crate::keyspace::database_set::DatabaseSet;
-use crate::keyspace::deadlines::Deadlines;
 use crate::keyspace::reserved::READERS_SETTING;
 use crate::keyspace::sessions::SessionTable;
 use crate::keyspace::shared_changes::SharedDigests;
@@ -129,22 +127,15 @@ pub struct KvMachine {
 }
 
 /// The writer's side of one database.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Totals {
     counts: DatabaseCounts,
     /// Sum of the hashes of its keys.
     hash: u64,
-    /// Each key under its first deadline.
-    deadlines: Deadlines,
+    /// The hash from which the next stale entries of the expiry index are sought.
+    stale_cursor: u64,
     /// The hashes that may have [masked fields](kv_values::value::Collection::masked_fields).
     unpurged: BTreeSet<Bytes>,
-}
-
-impl Totals {
-    fn new(database: &Database) -> Totals {
-        let deadlines = Deadlines::new(database);
-        Totals { counts: DatabaseCounts::default(), hash: 0, deadlines, unpurged: BTreeSet::new() }
-    }
 }
 
 impl Default for KvMachine {
@@ -167,8 +158,7 @@ impl KvMachine {
     fn create(clock: Option<Clock>) -> KvMachine {
         let contents = Arc::new(Contents::new());
         // An array would pass through the stack of a fiber.
-        let databases: Box<[_]> =
-            (0..DATABASES).map(|number| Totals::new(contents.database(number))).collect();
+        let databases: Box<[_]> = (0..DATABASES).map(|_| Totals::default()).collect();
         let databases = databases.try_into().expect("the databases were counted");
         let store = Store::new(Arc::clone(&contents), clock);
         KvMachine {
@@ -311,7 +301,7 @@ impl StateMachine for KvMachine {
     }
 
     fn upkeep(&mut self) -> Option<Duration> {
-        self.free_leftovers()
+        [self.free_leftovers(), self.refresh_deadlines()].into_iter().flatten().min()
     }
 
     fn freeze(&mut self) -> Box<dyn FrozenState> {

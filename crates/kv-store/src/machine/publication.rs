@@ -23,7 +23,7 @@ const MAX_LEFTOVER_BYTES: Tunable = Tunable::new(1 << 20, &[4 << 10, 1 << 20]);
 /// The versions that one step without an entry frees, the pause after it, and the pause while a
 /// reader needs them all.
 const LEFTOVER_STEP: usize = 1024;
-const STEP_PAUSE: Duration = Duration::from_millis(2);
+pub(super) const STEP_PAUSE: Duration = Duration::from_millis(2);
 const PINNED_PAUSE: Duration = Duration::from_millis(50);
 
 /// The list of new tombstones keeps the memory for this number.
@@ -135,7 +135,8 @@ impl KvMachine {
         let databases = self.counts();
         let versions: usize =
             self.used.into_iter().map(|database| self.contents.database(database).versions()).sum();
-        let first = self.used_totals().map(|totals| totals.deadlines.first()).min().unwrap_or(u64::MAX);
+        let first =
+            self.used.into_iter().map(|it| self.contents.database(it).first_due()).min().unwrap_or(u64::MAX);
         Summary {
             applied_index: self.index,
             revision: self.revision,
@@ -164,9 +165,7 @@ impl KvMachine {
     pub(super) fn counts(&self) -> [DatabaseCounts; DATABASES as usize] {
         let mut all = [DatabaseCounts::default(); _];
         for database in self.used.into_iter().map(usize::from) {
-            let Totals { counts, deadlines, .. } = &self.databases[database];
-            all[database] = *counts;
-            all[database].index_bytes = deadlines.memory_bytes();
+            all[database] = self.databases[database].counts;
         }
         all
     }

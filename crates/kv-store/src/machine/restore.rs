@@ -7,14 +7,12 @@
 
 use std::io;
 
-use kv_protocol::command::program::DATABASES;
 use kv_values::value::Collection;
 use raft_core::snapshot::with_crew;
 
 use super::KvMachine;
 use super::snapshot::parcel::{Header, PARCEL_BYTES, Parcel, Unpacked};
 use super::snapshot::{self, SnapshotError};
-use crate::keyspace::deadlines::Expiring;
 
 /// The thread that reads cannot feed more.
 const MAX_THREADS: usize = 16;
@@ -25,7 +23,6 @@ const PARCELS_AHEAD: usize = 4;
 /// A state that is being restored.
 struct Restore {
     fresh: KvMachine,
-    expiring: [Expiring; DATABASES as usize],
     /// Only for the formats whose keys ascend.
     last_key: Option<(u8, Vec<u8>)>,
     last_client: Option<u128>,
@@ -54,10 +51,7 @@ impl KvMachine {
         let header = Header::read(source)?;
         let mut restore = Restore::new(KvMachine::create(None), header);
         restore.read(source, header, threads)?;
-        let Restore { mut fresh, expiring, trailer, .. } = restore;
-        for (totals, expiring) in fresh.databases.iter_mut().zip(expiring) {
-            totals.deadlines.fill(expiring);
-        }
+        let Restore { mut fresh, trailer, .. } = restore;
         let summary = fresh.summary();
         snapshot::verify(trailer.expect("the last parcel has the trailer"), &summary)?;
         fresh.contents.publish(summary, fresh.hidden);
@@ -77,14 +71,7 @@ impl Restore {
         if header.time > 0 {
             fresh.set_time(fresh.index, header.time);
         }
-        Restore {
-            fresh,
-            expiring: Default::default(),
-            last_key: None,
-            last_client: None,
-            trailer: None,
-            unfinished: None,
-        }
+        Restore { fresh, last_key: None, last_client: None, trailer: None, unfinished: None }
     }
 
     /// Adds all blocks after the header.
@@ -128,9 +115,6 @@ impl Restore {
         }
         let fresh = &mut self.fresh;
         for (database, key, share) in unpacked.keys() {
-            if share.due.time != 0 {
-                self.expiring[usize::from(database)].push(share.due, key);
-            }
             fresh.count(database, key, share);
             fresh.contents.database(database).load_name(key);
         }

@@ -5,7 +5,6 @@ use kv_values::checksum::checksum;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::keyspace::database::Share;
-use crate::keyspace::due::Due;
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::reserved::counted_bytes;
 
@@ -17,7 +16,6 @@ pub(super) fn share(database: u8, key: &[u8], revision: u64, held: HeldValue<'_>
         bytes: counted_bytes(database, key, footprint.value_bytes),
         memory_bytes: footprint.bytes(database, key),
         deadline: held.deadline,
-        due: Due { time: held.due(), has_ttl: footprint.has_ttl },
         hash: match held.hash {
             Some(hash) => hash,
             None => hash_key(database, key, revision, held),

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use kv_protocol::command::program::DATABASES;
 
 use crate::keyspace::contents::Contents;
-use crate::keyspace::deadlines::Deadlines;
 use crate::keyspace::horizon::Horizon;
 
 /// Records that one step looks at.
@@ -14,8 +13,6 @@ const STEP: usize = 1024;
 #[derive(Debug, Default)]
 pub(super) struct Sweeps {
     queue: VecDeque<Sweep>,
-    /// The expiry indices of the emptied databases, with the revisions that have emptied them.
-    indices: VecDeque<(u64, Deadlines)>,
     /// Records that batches have asked for, and that make no whole step yet.
     owed: usize,
     /// For each database in the queue, the hash at which [`Sweeps::free_unseen`] goes on.
@@ -36,10 +33,7 @@ struct Sweep {
 
 impl Sweeps {
     /// Notes that entry `index` has emptied a database whose records took `bytes`.
-    pub(super) fn push(&mut self, database: u8, index: u64, deadlines: Deadlines, bytes: u64) {
-        if !deadlines.is_empty() {
-            self.indices.push_back((index, deadlines));
-        }
+    pub(super) fn push(&mut self, database: u8, index: u64, bytes: u64) {
         self.queue.push_back(Sweep { database, before: index, next: Some(0) });
         self.cursors[usize::from(database)].get_or_insert(0);
         self.bytes += bytes;
@@ -59,11 +53,6 @@ impl Sweeps {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 
-    #[cfg(test)]
-    pub(super) fn indices(&self) -> usize {
-        self.indices.len()
-    }
-
     /// Takes one step, and further ones for `more` records.
     pub(super) fn run(&mut self, contents: &Contents, horizon: &Horizon, more: usize) {
         if self.queue.is_empty() {
@@ -76,9 +65,7 @@ impl Sweeps {
                 return self.free_unseen(contents, horizon, steps);
             }
             self.bytes = self.bytes.saturating_sub(sweep.step(contents));
-            let Sweep { before, next, .. } = *sweep;
-            let has_index = self.discard_indices(before);
-            if next.is_none() && !has_index {
+            if sweep.next.is_none() {
                 // The last step does not count: a batch may empty a small database many times.
                 self.queue.pop_front();
             } else if steps == 0 {
@@ -94,29 +81,9 @@ impl Sweeps {
         }
     }
 
-    /// Frees the expiry indices that were emptied until `revision`, until one takes more than a
-    /// step. Returns whether some are left.
-    fn discard_indices(&mut self, revision: u64) -> bool {
-        while let Some((_, deadlines)) = self.indices.front_mut().filter(|(before, _)| *before <= revision) {
-            let has_more = deadlines.discard(STEP);
-            if has_more {
-                return true;
-            }
-            self.indices.pop_front();
-        }
-        false
-    }
-
     /// Frees what was written and flushed since the pin that holds the sweeps up. Otherwise memory
     /// would have no bound while a snapshot is written.
     fn free_unseen(&mut self, contents: &Contents, horizon: &Horizon, steps: usize) {
-        // Only the executor samples an index, and its pin is brief.
-        for _ in 0..=steps {
-            let has_more = self.discard_indices(horizon.brief);
-            if !has_more {
-                break;
-            }
-        }
         for (database, cursor) in (0..).zip(&mut self.cursors) {
             let Some(cursor) = cursor else { continue };
             for _ in 0..steps {

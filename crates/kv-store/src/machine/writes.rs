@@ -1,5 +1,5 @@
-//! Sets or removes one key, and keeps the counts, the state hash, the expiry index and the history
-//! for watches in step with it.
+//! Sets or removes one key, and keeps the counts, the state hash and the history for watches in
+//! step with it.
 //!
 //! ```text
 //!   write_key ──► set, remove ──► put ──► Database::put ──► its page
@@ -15,7 +15,6 @@ use super::{KvMachine, Totals};
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::change_set::Changed;
 use crate::keyspace::database::Share;
-use crate::keyspace::due::Due;
 use crate::keyspace::item::Datum;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::{Held, HeldValue};
@@ -102,7 +101,7 @@ impl KvMachine {
         self.count(database, key.bytes, &added);
         self.revision = index;
         let value = HeldValue { hash: Some(added.hash), ..value };
-        self.put(database, key, &Held { revision: index, string: Some(value) }, added.due)
+        self.put(database, key, &Held { revision: index, string: Some(value) })
     }
 
     /// Removes a key. Returns its value if the key existed and had not expired.
@@ -132,7 +131,7 @@ impl KvMachine {
     #[inline(never)]
     pub(super) fn put_tombstone(&mut self, index: u64, database: u8, hashed: HashedKey<'_>, written: u64) {
         let key = hashed.bytes;
-        self.put(database, hashed, &Held { revision: index, string: None }, Due::default());
+        self.put(database, hashed, &Held { revision: index, string: None });
         self.note_removal(index, database, key, written);
         self.tombstones.push(Tombstone { database, key: key.into(), hash: hashed.hash, revision: index });
         self.revision = index;
@@ -157,10 +156,10 @@ impl KvMachine {
         }
     }
 
-    /// Replaces the value of a key by a version that is then [`due`](HeldValue::due). Takes the old
-    /// version out of the counts and the state hash, and returns its deadline.
+    /// Replaces the value of a key by a version. Takes the old version out of the counts and the
+    /// state hash, and returns its deadline.
     #[cfg_attr(not(debug_assertions), inline(always))]
-    fn put(&mut self, database: u8, hashed: HashedKey<'_>, new: &Held<'_>, due: Due) -> u64 {
+    fn put(&mut self, database: u8, hashed: HashedKey<'_>, new: &Held<'_>) -> u64 {
         let key = hashed.bytes;
         self.report_change(new.revision, database, key);
         let replaced = self.contents.database(database).put(
@@ -169,9 +168,7 @@ impl KvMachine {
             #[inline(always)]
             |revision, old| share(database, key, revision, old),
         );
-        let (old_deadline, old_due) =
-            replaced.share.as_ref().map_or((0, Due::default()), |old| (old.deadline, old.due));
-        self.databases[usize::from(database)].deadlines.change(hashed, old_due, due);
+        let old_deadline = replaced.share.as_ref().map_or(0, |old| old.deadline);
         if new.string.is_some()
             && let Some(now) = self.contents.tick(self.time)
         {

@@ -386,7 +386,7 @@ pub(crate) fn measured_key(words: Words<'_>) -> Result<&[u8]> {
 
 fn memory_usage(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = measured_key(words)?;
-    let bytes = |item: Item| batch.key_bytes(batch.database(), key, item.footprint()) as usize;
+    let bytes = |item: Item| item.memory_bytes(batch.database(), key) as usize;
     Ok(batch.get(key).map(bytes).map_or(Reply::Null, count))
 }
 

@@ -204,8 +204,7 @@ fn vitals(batch: &mut WriteBatch<'_>, _: Words<'_>) -> Result {
 /// Returns the [`Sizes`](slots::Sizes) of some slots.
 fn sizes(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let shard = ownership(batch)?.shard;
-    let sizes =
-        batch.census().sizes(&words.text(1).parse::<Slots>().map_err(failure)?, batch.stored_counts());
+    let sizes = batch.census().sizes(&words.text(1).parse::<Slots>().map_err(failure)?);
     let sizes =
         sizes.ok_or_else(|| failure(format!("shard {shard} is still counting the keys of its slots")))?;
     Ok(Reply::Bulk(slots::encode(&sizes)))

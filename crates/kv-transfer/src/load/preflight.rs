@@ -143,7 +143,6 @@ impl Preflight {
                 let footprint =
                     Footprint { value_bytes: bytes, tree_bytes, has_ttl: !matches!(expiry, Expiry::Never) };
                 counts.record_bytes += footprint.bytes(0, key);
-                counts.index_bytes += footprint.max_index_bytes(key);
             }
         }
     }

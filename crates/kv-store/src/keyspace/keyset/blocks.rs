@@ -1,17 +1,14 @@
-//! `Blocks`: the blocks of a set by their lower bounds, with the sums of their keys and memory.
+//! `Blocks`: the blocks of a set by their lower bounds, with the sum of their keys.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use fiber_runtime::cache::prefetch;
 use kv_protocol::command::random;
+use kv_values::value::Mover;
 use kv_values::value::record::ordinal_of;
-use kv_values::value::{Mover, allocation_bytes};
 
 use super::{Block, Greatest, Lower, MAX_BYTES};
-
-/// What a block takes in the tree, whose nodes are about half full, and in the list of bounds.
-const POSITION_BYTES: usize = 2 * size_of::<(Ordered, Block, usize)>() + size_of::<Lower>();
 
 /// Defragmentation builds the tree of up to this number of blocks anew, in about a millisecond. The
 /// nodes of a larger tree stay where they are.
@@ -25,7 +22,6 @@ pub(super) struct Blocks {
     /// random.
     bounds: Vec<Lower>,
     keys: usize,
-    memory_bytes: usize,
     pub(super) greatest: Greatest,
 }
 
@@ -41,16 +37,16 @@ impl Ordered {
 }
 
 impl Blocks {
+    pub(super) fn empty() -> Blocks {
+        Blocks::from_iter([(Lower::new(), vec![0])])
+    }
+
     pub(super) fn len(&self) -> usize {
         self.bounds.len()
     }
 
     pub(super) fn keys(&self) -> usize {
         self.keys
-    }
-
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.memory_bytes
     }
 
     /// Returns the block that has a key or would have it.
@@ -65,19 +61,19 @@ impl Blocks {
         let (lower, (block, _)) =
             self.by_bound.range_mut(..=Ordered::new(key)).next_back().expect("every key has a block");
         prefetch(&block[..block.len().min(MAX_BYTES)]);
-        counted(block, &mut self.keys, &mut self.memory_bytes, |block| change(&lower.2, block))
+        counted(block, &mut self.keys, |block| change(&lower.2, block))
     }
 
     /// Calls `change` with the first block.
     pub(super) fn change_first<T>(&mut self, change: impl FnOnce(&mut Block) -> T) -> T {
         let (block, _) = self.by_bound.first_entry().expect("a set has a block").into_mut();
-        counted(block, &mut self.keys, &mut self.memory_bytes, change)
+        counted(block, &mut self.keys, change)
     }
 
     /// Calls `change` with the last block.
     pub(super) fn change_last<T>(&mut self, change: impl FnOnce(&mut Block) -> T) -> T {
         let (block, _) = self.by_bound.last_entry().expect("a set has a block").into_mut();
-        counted(block, &mut self.keys, &mut self.memory_bytes, change)
+        counted(block, &mut self.keys, change)
     }
 
     /// The first lower bound after a key.
@@ -100,7 +96,6 @@ impl Blocks {
     /// Adds a block with a new lower bound.
     pub(super) fn insert(&mut self, lower: Lower, block: Block) {
         self.keys += usize::from(block[0]);
-        self.memory_bytes += memory_bytes(&lower, &block);
         let other = self.by_bound.insert(Ordered::new(&lower), (block, self.bounds.len()));
         assert!(other.is_none(), "two of {} blocks have one lower bound", self.bounds.len());
         self.bounds.push(Lower::from(&lower[..]));
@@ -108,9 +103,8 @@ impl Blocks {
 
     pub(super) fn remove(&mut self, lower: &[u8]) -> Block {
         let (block, position) = self.by_bound.remove(&Ordered::new(lower)).expect("a bound has its block");
-        let lower = self.bounds.swap_remove(position);
+        self.bounds.swap_remove(position);
         self.keys -= usize::from(block[0]);
-        self.memory_bytes -= memory_bytes(&lower, &block);
         if let Some(moved) = self.bounds.get(position) {
             self.by_bound.get_mut(&Ordered::new(moved)).expect("a bound has its block").1 = position;
         }
@@ -136,9 +130,7 @@ impl Blocks {
                 *from = lower.to_vec();
                 return true;
             }
-            self.memory_bytes -= allocation_bytes(block.capacity());
             mover.list(block);
-            self.memory_bytes += allocation_bytes(block.capacity());
             if self.bounds[*position].spilled() && mover.takes(&self.bounds[*position][..]) {
                 self.bounds[*position] = Lower::from(&lower[..]);
             }
@@ -148,13 +140,6 @@ impl Blocks {
             self.by_bound = all.map(|(lower, block)| (Ordered::new(&lower.2), block)).collect();
         }
         false
-    }
-
-    /// Removes any block. False if there is none.
-    pub(super) fn discard_one(&mut self) -> bool {
-        let Some(last) = self.bounds.last().cloned() else { return false };
-        self.remove(&last);
-        true
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Lower, &Block)> {
@@ -170,25 +155,11 @@ impl FromIterator<(Lower, Block)> for Blocks {
     }
 }
 
-/// Changes a block, and with it the sums of all blocks.
+/// Changes a block, and with it the sum of all keys.
 #[inline]
-fn counted<T>(
-    block: &mut Block,
-    keys: &mut usize,
-    bytes: &mut usize,
-    change: impl FnOnce(&mut Block) -> T,
-) -> T {
-    let capacity = block.capacity();
+fn counted<T>(block: &mut Block, keys: &mut usize, change: impl FnOnce(&mut Block) -> T) -> T {
     *keys -= usize::from(block[0]);
     let result = change(block);
     *keys += usize::from(block[0]);
-    if block.capacity() != capacity {
-        *bytes = *bytes - allocation_bytes(capacity) + allocation_bytes(block.capacity());
-    }
     result
-}
-
-fn memory_bytes(lower: &Lower, block: &Block) -> usize {
-    let long_bound = if lower.len() > Lower::inline_size() { allocation_bytes(lower.len()) } else { 0 };
-    POSITION_BYTES + 2 * long_bound + allocation_bytes(block.capacity())
 }

@@ -1,4 +1,4 @@
-//! `Sorter` puts the keys of a snapshot in ascending order.
+//! `Sorter` puts the keys of a table in ascending order.
 //!
 //! It sorts runs that fit into the CPU's cache, keeps them compressed, and merges them at the end.
 

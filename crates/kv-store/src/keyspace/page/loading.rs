@@ -42,7 +42,7 @@ impl Page {
             heads: take(&mut self.heads),
             bodies: take(&mut self.bodies),
             large: take(&mut self.large),
-            usages: Vec::new(),
+            ..Page::default()
         }
     }
 }

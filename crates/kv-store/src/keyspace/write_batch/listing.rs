@@ -174,7 +174,7 @@ impl WriteBatch<'_> {
         if self.unstored_count() > 0 {
             return None;
         }
-        self.contents.database(self.database).sample(false).filter(|key| self.is_shown(key))
+        self.contents.database(self.database).sample().filter(|key| self.is_shown(key))
     }
 
     /// Returns a page of the keys with positions in `from..to` that exist and are not stored.

@@ -72,13 +72,6 @@ impl<'a> WriteBatch<'a> {
         self.pending().map_or(0, |pending| pending.allocated_bytes())
     }
 
-    /// The memory of a key, with its share of the indices.
-    pub(crate) fn key_bytes(&self, database: u8, key: &[u8], footprint: Footprint) -> u64 {
-        let counts = &self.counts[usize::from(database)];
-        let average = counts.index_bytes.checked_div(counts.keys).unwrap_or(u64::MAX);
-        footprint.bytes(database, key) + footprint.max_index_bytes(key).min(average)
-    }
-
     /// Whether a node has the memory to change `keys` keys in one entry, and to copy `bytes` of
     /// their values. The executor and apply each hold them, beside the versions that they replace.
     /// With the data they may take twice `max_memory`, if the container has that much.
@@ -116,7 +109,7 @@ impl<'a> WriteBatch<'a> {
     fn count_growth(&mut self, database: u8, key: HashedKey<'_>, new: Option<Footprint>) {
         let old = self.counted(database, key);
         let key = key.bytes;
-        let bytes = |footprint| self.key_bytes(database, key, footprint).cast_signed();
+        let bytes = |footprint: Footprint| footprint.bytes(database, key).cast_signed();
         self.grow(database, new.map_or(0, bytes) - old.map_or(0, bytes));
         if new.is_some() && !self.has_room_for_changes(self.change_count() as u64, 0) {
             self.stop(Stop::Effects);

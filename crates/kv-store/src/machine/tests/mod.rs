@@ -12,6 +12,8 @@ mod clock;
 
 mod commands;
 
+mod deadlines;
+
 mod defragmentation;
 
 mod effects;

@@ -141,7 +141,7 @@ fn a_long_pin_holds_no_keys_that_are_set_and_flushed_after_it() {
         driver.effects(START, &format!("SET key {} EX 100", "v".repeat(2000)));
         driver.effects(START, "FLUSHDB");
     }
-    assert_eq!(driver.machine.sweeps.indices(), 0);
+    assert_eq!(driver.machine.summary().next_deadline, u64::MAX);
     assert!(driver.machine.replaced_bytes() < 20_000, "{}", driver.machine.replaced_bytes());
     assert_eq!(snapshot.get(&bytes("old")), Some(bytes("1")));
 }

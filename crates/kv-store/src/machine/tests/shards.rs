@@ -48,24 +48,12 @@ fn keys_that_change_while_a_new_shard_counts_them_are_counted_once() {
     let restored = Driver::restored(&driver.snapshot());
     let [running, restored] = [&driver, &restored].map(|driver| &driver.machine.contents.census);
     assert!((0..SLOTS).map(|slot| running.keys(0, slot).unwrap()).eq(expected));
-    assert_eq!(
-        running.sizes(&Slots::all(), &Default::default()),
-        restored.sizes(&Slots::all(), &Default::default())
-    );
-    let counted: u64 = running.sizes(&Slots::all(), &Default::default()).unwrap().values().sum();
+    assert_eq!(running.sizes(&Slots::all()), restored.sizes(&Slots::all()));
+    let counted: u64 = running.sizes(&Slots::all()).unwrap().values().sum();
     assert_eq!(counted, driver.machine.summary().databases[0].record_bytes);
 
     apply(&mut driver, 1, [Effect::Flush { database: 0 }, set("a", 0)]);
-    assert!(
-        driver
-            .machine
-            .contents
-            .census
-            .sizes(&Slots::all(), &Default::default())
-            .unwrap()
-            .into_keys()
-            .eq([slot(b"a")])
-    );
+    assert!(driver.machine.contents.census.sizes(&Slots::all()).unwrap().into_keys().eq([slot(b"a")]));
 }
 
 #[test]

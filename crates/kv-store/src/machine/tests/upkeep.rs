@@ -9,7 +9,6 @@ use raft_core::replica::StateMachine;
 use super::Driver;
 use super::effects::read;
 use super::programs::{START, call};
-use super::work::each;
 use crate::machine::KvMachine;
 
 impl Driver {
@@ -92,44 +91,6 @@ fn keys_expire_in_the_order_of_their_deadlines_however_these_were_moved() {
         );
     }
     assert_eq!((moved.machine.summary().keys, moved.machine.summary().next_deadline), (0, u64::MAX));
-}
-
-#[test]
-fn the_deadlines_of_removed_keys_do_not_pile_up() {
-    let mut driver = Driver::new();
-    for session in 0..1000 {
-        driver.effects(START, &format!("SET {session} v EX 1000"));
-        driver.effects(START, &format!("EXPIRE {session} 2000"));
-        if session >= 100 {
-            driver.effects(START, &format!("DEL {session}"));
-        }
-    }
-    assert_eq!(driver.machine.databases[0].deadlines.entries_until(u64::MAX, 1000).len(), 100);
-}
-
-#[test]
-fn a_thousand_keys_whose_ttl_is_extended_leave_the_index_alone() {
-    let mut driver = Driver::new();
-    for deadline in [START + 1000, START + 2000, START + 3000] {
-        driver.effects(START, &format!("MSETEX 1000 {} PXAT {deadline}", each(1000, "key# v")));
-    }
-    let stayed = driver.machine.databases[0].deadlines.entries_until(START + 1000, 1000).len();
-    assert!(stayed > 970, "{stayed} entries have stayed");
-}
-
-#[test]
-fn a_deadline_that_many_keys_have_left_keeps_few_of_their_entries() {
-    const KEYS: usize = 5000;
-    let mut driver = Driver::new();
-    for deadline in [START + 1000, START + 1001, START + 9000] {
-        driver.effects(START, &format!("MSETEX {KEYS} {} PXAT {deadline}", each(KEYS, "key# v")));
-    }
-    driver.effects(START, &format!("SET last v PXAT {}", START + 1001));
-    let entries = driver.machine.databases[0].deadlines.entries_until(START + 2000, KEYS).len();
-    assert!((2..=4097).contains(&entries), "the search passes {entries} entries");
-    driver.effects(START + 2000, "PING");
-    let summary = driver.machine.summary();
-    assert_eq!((summary.keys, summary.has_ended, summary.next_deadline), (KEYS as u64, false, START + 9000));
 }
 
 #[test]
