@@ -31,6 +31,7 @@ class Result:
     p50_ms: float = 0
     p99_ms: float = 0
     max_ms: float = 0
+    p999_ms: float = 0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -56,7 +57,8 @@ class Clients:
         if not report["operations"]:
             raise Failure(f"no operation has finished in {seconds} s")
         throughput, latency = report["operations_per_second"], report["latency"]
-        return Result(throughput, throughput * (seconds + warm_up), *(latency[f"{name}_us"] / 1000 for name in ("p50", "p99", "max")))
+        waits = (latency[f"{name}_us"] / 1000 for name in ("p50", "p99", "max", "p999"))
+        return Result(throughput, throughput * (seconds + warm_up), *waits)
 
     def run_etcd(self, server: Etcd, node: Node, seconds: int) -> Result:
         options = dataclasses.asdict(self) | {"address": node.address, "seconds": seconds}
