@@ -6,7 +6,7 @@
 //!   follower   effects ───► WriteBatch ──► ChangeSet ───────────────► store
 //! ```
 //!
-//! [`Pending`](super::Pending) builds it. Keys and short strings lie in one buffer.
+//! [`Pending`](super::Pending) builds it. Keys and short values lie in one buffer.
 //!
 //! The lookup, the prefetch and the write thus share one hash and one buffer. The cost is that a
 //! follower copies a short value once more.
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use kv_protocol::command::events::Message;
 use kv_protocol::command::span::Span;
 use kv_protocol::command::{Outcome, Session};
-use kv_values::value::Kind;
+use kv_values::value::{Kind, Outline};
 
 use super::database_set::DatabaseSet;
 use super::edit_run::EditRun;
@@ -78,7 +78,7 @@ pub(crate) enum Note {
 pub(super) struct Change {
     pub(super) index: u64,
     pub(super) hash: u64,
-    /// Where its key begins in [`ChangeSet::bytes`]. A short string follows the key.
+    /// Where its key begins in [`ChangeSet::bytes`]. A short value follows the key.
     pub(super) start: usize,
     pub(super) key_bytes: u32,
     pub(super) database: u8,
@@ -95,6 +95,13 @@ pub(super) struct Change {
 pub(super) enum Content {
     Removed,
     Short {
+        bytes: u16,
+        deadline: u64,
+    },
+    /// A short packed collection without a field that has a TTL. It lies where a short string does.
+    Packed {
+        kind: Kind,
+        outline: Outline,
         bytes: u16,
         deadline: u64,
     },
@@ -150,7 +157,7 @@ impl ChangeSet {
         &self.bytes[answers.clone()]
     }
 
-    /// About the bytes of keys and short strings in `count` of its changes.
+    /// About the bytes of keys and short values in `count` of its changes.
     pub(crate) fn bytes_of(&self, count: usize) -> usize {
         (self.bytes.len() * count).checked_div(self.changes.len()).unwrap_or(0)
     }
@@ -256,10 +263,12 @@ impl<'a> Changed<'a> {
     #[inline(always)]
     pub(crate) fn short(self) -> Option<HeldValue<'a>> {
         let Content::Short { bytes, deadline } = self.change.content else { return None };
-        Some(HeldValue::string(
-            &self.set.bytes[self.key_end()..self.key_end() + usize::from(bytes)],
-            deadline,
-        ))
+        Some(self.after_key(bytes, deadline))
+    }
+
+    #[inline(always)]
+    fn after_key(self, bytes: u16, deadline: u64) -> HeldValue<'a> {
+        HeldValue::string(&self.set.bytes[self.key_end()..self.key_end() + usize::from(bytes)], deadline)
     }
 
     /// What the key holds; `None` if it is removed. `own` keeps a version of a run meanwhile.
@@ -268,6 +277,9 @@ impl<'a> Changed<'a> {
         Some(match &self.change.content {
             Content::Removed => return None,
             Content::Short { .. } => return self.short(),
+            &Content::Packed { kind, outline, bytes, deadline } => {
+                HeldValue { kind: Some(kind), outline: Some(outline), ..self.after_key(bytes, deadline) }
+            }
             Content::Whole(index) => {
                 HeldValue::of(self.set.data[*index].as_ref().expect("a change has its value"))
             }
@@ -307,6 +319,7 @@ impl<'a> Changed<'a> {
                     &self.set.data[*index].as_ref().expect("a change has its value").item;
                 (value.kind() == Kind::Pieces).then(|| (Patched::whole(value), *deadline))
             }
+            Content::Packed { .. } => None,
             content => unreachable!("an edit has left {content:?}"),
         }
     }

@@ -20,6 +20,7 @@ use super::change_set::{Change, ChangeSet, Changed, Content, EntryChanges, Note}
 use super::edit_run::EditRun;
 use super::item::{Datum, Item};
 use super::key::HashedKey;
+use super::page::MAX_PACKED_BYTES;
 use super::sessions::SessionRecord;
 use super::stamp::Stamping;
 use crate::hash::HashMap;
@@ -286,8 +287,21 @@ impl Pending {
 impl Pending {
     /// Sets what a key holds, or removes it.
     pub(super) fn put(&mut self, database: u8, key: HashedKey<'_>, item: Option<Item>) {
+        self.put_item(database, key, item, false);
+    }
+
+    /// A short value is copied, so its memory serves the next command while it is in the cache. The
+    /// set cannot free such a copy, so each entry makes at most one for a key.
+    #[inline(never)]
+    fn put_item(&mut self, database: u8, key: HashedKey<'_>, item: Option<Item>, is_plain: bool) {
+        if let Some((short, content)) = item.as_ref().and_then(|item| short_form(item, is_plain))
+            && key.bytes.len() + short.len() < MAX_PACKED_BYTES
+            && (self.open.changes.len() == self.entry.changes || self.in_open_entry(database, key).is_none())
+        {
+            return self.set(database, key, short, content, is_plain);
+        }
         let content = self.open.keep_item(item);
-        self.set(database, key, &[], content, false);
+        self.set(database, key, &[], content, is_plain);
     }
 
     /// Sets a key to a copy of a short string.
@@ -493,5 +507,22 @@ impl Pending {
 
     pub(super) fn session(&self, client_id: u128) -> Option<&SessionRecord> {
         self.sessions.get(&client_id).filter(|record| record.used > self.applied)
+    }
+}
+
+/// Returns the bytes of a value that may lie in the buffer of a set, and the content for that.
+/// Watches share a patched string, so that keeps its allocation.
+#[inline(always)]
+fn short_form(&Item { ref value, deadline }: &Item, is_edit: bool) -> Option<(&[u8], Content)> {
+    match value {
+        Value::String(_) if is_edit => None,
+        Value::String(string) => {
+            Some((string, Content::Short { bytes: string.len().try_into().ok()?, deadline }))
+        }
+        Value::Collection(own) => {
+            let (packed, outline) = own.flat().filter(|(_, outline)| !outline.expires())?;
+            let bytes = packed.len().try_into().ok()?;
+            Some((packed, Content::Packed { kind: own.kind(), outline, bytes, deadline }))
+        }
     }
 }

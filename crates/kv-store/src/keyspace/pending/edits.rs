@@ -87,7 +87,7 @@ impl Pending {
             Origin::Follows(number) => (number, self.begin_run(number)),
             Origin::Steady | Origin::Other => {
                 let item = Item { value: edited, deadline };
-                return self.put_first(database, key, item, matches!(origin, Origin::Steady));
+                return self.put_item(database, key, Some(item), matches!(origin, Origin::Steady));
             }
         };
         assert_eq!(own.deadline, deadline, "an edit keeps the deadline");
@@ -102,12 +102,6 @@ impl Pending {
             self.entry.replaced.push(number);
         }
         self.push(Change { index: self.entry.index, is_plain: true, content, ..former });
-    }
-
-    #[inline(never)]
-    fn put_first(&mut self, database: u8, key: HashedKey<'_>, item: Item, is_plain: bool) {
-        let content = self.open.keep_item(Some(item));
-        self.set(database, key, &[], content, is_plain);
     }
 
     /// The run of a change whose version is lent, with its number.
