@@ -14,7 +14,8 @@
 //! Keys are prefetched in groups of 32, because a lookup in a large store waits for memory four
 //! times, and these waits can overlap. Prefetching takes more locks, so databases of up to 8,192
 //! keys do without it, and those of up to 65,536 prefetch only the last step. Apply gains
-//! from it sooner than the lookups of commands, which do without it up to 24,576 keys.
+//! from it sooner than the lookups of commands, which do without it up to 24,576 keys. Long records
+//! count as several keys.
 
 mod expiry;
 mod loading;
@@ -59,6 +60,9 @@ const LOOKUP_FACTOR: usize = 3;
 /// the cache, too.
 const LARGE_FACTOR: usize = 8;
 
+/// A page counts as at least this number of records, because long ones fill the cache sooner.
+const PAGE_RECORDS: usize = 16;
+
 /// Pages by their first sort keys. The first page begins at 0.
 type Shard = Vec<(u64, Shared<Page>)>;
 
@@ -67,6 +71,7 @@ pub(super) struct Table {
     shards: Box<[Spin<Shard>; 1 << SHARD_BITS]>,
     /// Changed by the writer alone.
     records: AtomicUsize,
+    pages: AtomicUsize,
     pub(super) deadlines: Deadlines,
 }
 
@@ -134,7 +139,12 @@ impl Table {
         // An array would pass through the stack of a fiber.
         let shards: Box<[_]> = (0..1 << SHARD_BITS).map(|_| Spin::new(Vec::new())).collect();
         let Ok(shards) = shards.try_into() else { unreachable!("the shards were counted") };
-        Table { shards, records: AtomicUsize::new(0), deadlines: Deadlines::new() }
+        Table {
+            shards,
+            records: AtomicUsize::new(0),
+            pages: AtomicUsize::new(0),
+            deadlines: Deadlines::new(),
+        }
     }
 
     fn shard(&self, hash: u64) -> &Spin<Shard> {
@@ -210,14 +220,19 @@ impl Table {
         })
     }
 
+    /// The number of short records that would take as much of the cache.
+    fn weight(&self) -> usize {
+        self.len().max(PAGE_RECORDS * self.pages.load(Ordering::Relaxed))
+    }
+
     /// Whether [`Table::prefetch`] is worth its time.
     pub(super) fn exceeds_cache(&self) -> bool {
-        self.len() > MIN_PREFETCH_RECORDS.get()
+        self.weight() > MIN_PREFETCH_RECORDS.get()
     }
 
     /// Whether the table is so large that a lookup gains from a prefetch.
     pub(super) fn has_slow_lookups(&self) -> bool {
-        self.len() > LOOKUP_FACTOR * MIN_PREFETCH_RECORDS.get()
+        self.weight() > LOOKUP_FACTOR * MIN_PREFETCH_RECORDS.get()
     }
 
     /// Loads the records of up to [`PREFETCH_KEYS`] hashes into the cache.
@@ -230,7 +245,7 @@ impl Table {
             return;
         }
         let mut indices = [0; PREFETCH_KEYS];
-        if is_large(self.len()) {
+        if is_large(self.weight()) {
             self.prefetch_step(hashes, &mut indices, |shard, sort_key, _| {
                 let likely = likely_index(shard, sort_key);
                 prefetch(&shard[likely.saturating_sub(4)..shard.len().min(likely + 4)]);
@@ -277,6 +292,7 @@ impl Table {
                 if shard.is_empty() {
                     std::hint::cold_path();
                     shard.push((0, Shared::default()));
+                    self.pages.fetch_add(1, Ordering::Relaxed);
                 }
                 let (index, near) = locate(shard, sort_key);
                 let page = own(&mut shard[index].1);
@@ -298,7 +314,7 @@ impl Table {
                 };
                 self.deadlines.change(page, key, old_due, self.deadlines.due(new));
                 if page.is_overfull() {
-                    divide(shard, index, &self.deadlines);
+                    divide(shard, index, self);
                 }
                 kept
             },
@@ -317,7 +333,7 @@ impl Table {
             let old = page.remove(position);
             self.deadlines.change(page, key, due, 0);
             if page.is_small() {
-                join(shard, index, &self.deadlines);
+                join(shard, index, self);
             }
             Some(old)
         });
@@ -427,7 +443,7 @@ fn own(page: &mut Shared<Page>) -> &mut Page {
 
 /// Divides a page that has become too large.
 #[cold]
-fn divide(shard: &mut Shard, index: usize, deadlines: &Deadlines) {
+fn divide(shard: &mut Shard, index: usize, Table { deadlines, pages, .. }: &Table) {
     let (from, page) = &mut shard[index];
     let page = Shared::make_mut(page);
     let Some((first, mut second)) = page.divide() else { return };
@@ -437,16 +453,18 @@ fn divide(shard: &mut Shard, index: usize, deadlines: &Deadlines) {
         deadlines.refile(&mut second);
     }
     insert_tightly(shard, index + 1, (first, Shared::new(second)));
+    pages.fetch_add(1, Ordering::Relaxed);
 }
 
 /// Joins a page that has become small with a neighbour.
-fn join(shard: &mut Shard, index: usize, deadlines: &Deadlines) {
+fn join(shard: &mut Shard, index: usize, Table { deadlines, pages, .. }: &Table) {
     for left in [Some(index), index.checked_sub(1)].into_iter().flatten() {
         let Some((_, right)) = shard.get(left + 1) else { continue };
         let right = Shared::clone(right);
         let is_joined = Shared::make_mut(&mut shard[left].1).join(&right);
         if is_joined {
             shard.remove(left + 1);
+            pages.fetch_sub(1, Ordering::Relaxed);
             if deadlines.time_of(&right).is_some() {
                 deadlines.unfile(Shared::make_mut(&mut { right }));
                 deadlines.refile(own(&mut shard[left].1));
@@ -569,6 +587,7 @@ mod tests {
             }
             assert_equal(&table, &Model::new(), 0);
             let pages: usize = table.shards.iter().map(|shard| shard.lock(|shard| shard.len())).sum();
+            assert_eq!(table.weight(), PAGE_RECORDS * pages, "seed {seed}");
             assert!(pages <= 2, "seed {seed}: {pages} pages of nothing");
         }
     }

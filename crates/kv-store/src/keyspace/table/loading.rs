@@ -54,6 +54,7 @@ impl Table {
                 self.shard(first_hash).lock(|shard| append(shard, sort_key(first_hash), page, deadlines))
             else {
                 self.records.fetch_add(records, Ordering::Relaxed);
+                self.pages.fetch_add(1, Ordering::Relaxed);
                 return true;
             };
             page.visit(0, |sort_key, key, held| {
