@@ -196,8 +196,10 @@ pub(crate) fn bitpos(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 /// How `BITOP` makes its result from the first source.
 #[derive(Clone, Copy)]
 enum Operation {
-    /// Each further source changes the result.
+    /// Each part of a further source changes the same part of the result.
     Fold(fn(&mut [u8], &[u8])),
+    /// As `Fold`, and the result is 0 after the end of each source.
+    And,
     /// A byte of the result follows from that of the first source, the bits that any other source
     /// has, and those that several others have.
     Compare(fn(u8, u8, u8) -> u8),
@@ -206,16 +208,9 @@ enum Operation {
 impl Operation {
     fn parse(words: Words<'_>) -> Result<Operation> {
         Ok(match words.get(1).to_ascii_lowercase().as_slice() {
-            b"and" => Operation::Fold(|result, source| {
-                result.iter_mut().zip(source).for_each(|(byte, other)| *byte &= other);
-                result[source.len()..].fill(0);
-            }),
-            b"or" => Operation::Fold(|result, source| {
-                result.iter_mut().zip(source).for_each(|(byte, other)| *byte |= other)
-            }),
-            b"xor" => Operation::Fold(|result, source| {
-                result.iter_mut().zip(source).for_each(|(byte, other)| *byte ^= other)
-            }),
+            b"and" => Operation::And,
+            b"or" => Operation::Fold(|result, source| fold(result, source, |one, other| one | other)),
+            b"xor" => Operation::Fold(|result, source| fold(result, source, |one, other| one ^ other)),
             b"not" if words.len() != 4 => {
                 return Err("ERR BITOP NOT must be called with a single source key.".into());
             }
@@ -231,6 +226,14 @@ impl Operation {
             _ => return Err(SYNTAX),
         })
     }
+}
+
+#[inline(always)]
+fn fold(result: &mut [u8], source: &[u8], join: impl Fn(u8, u8) -> u8) {
+    with_wide_vectors(
+        #[inline(always)]
+        || result.iter_mut().zip(source).for_each(|(byte, other)| *byte = join(*byte, *other)),
+    );
 }
 
 pub(crate) fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
@@ -253,17 +256,25 @@ pub(crate) fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     }
     batch.count_work(length);
     let mut result = Vec::with_capacity(length);
-    let mut sources = sources.into_iter().map(|(value, _)| value.into_string().unwrap_or_default());
-    result.extend_from_slice(&sources.next().unwrap_or_default());
+    sources[0].0.slices(0..length).for_each(|part| result.extend_from_slice(part));
     result.resize(length, 0);
     let mut others = Others::default();
-    for source in sources.take_while(|_| batch.affords(0)) {
+    for (source, _) in sources[1..].iter().take_while(|_| batch.affords(0)) {
         batch.count_work(length);
-        match operation {
-            Operation::Fold(fold) => fold(&mut result, &source),
-            Operation::Compare(_) => others.add(&source),
+        let mut start = 0;
+        for part in source.slices(0..length) {
+            match operation {
+                Operation::Fold(fold) => fold(&mut result[start..], part),
+                Operation::And => fold(&mut result[start..], part, |one, other| one & other),
+                Operation::Compare(_) => others.add(start, part),
+            }
+            start += part.len();
+        }
+        if let Operation::And = operation {
+            result[start..].fill(0);
         }
     }
+    drop(sources);
     if let Operation::Compare(compare) = operation {
         let mut others = others.0.into_iter().chain(std::iter::repeat((0, 0)));
         for part in result.chunks_mut(PART_BYTES) {
@@ -282,9 +293,10 @@ pub(crate) fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 struct Others(Vec<(u8, u8)>);
 
 impl Others {
-    fn add(&mut self, source: &[u8]) {
-        self.0.resize(self.0.len().max(source.len()), (0, 0));
-        for ((any, several), byte) in self.0.iter_mut().zip(source) {
+    /// Adds the part of a string that begins at `start`.
+    fn add(&mut self, start: usize, part: &[u8]) {
+        self.0.resize(self.0.len().max(start + part.len()), (0, 0));
+        for ((any, several), byte) in self.0[start..].iter_mut().zip(part) {
             *several |= *any & byte;
             *any |= byte;
         }

@@ -26,7 +26,7 @@ use super::record::{Record, Records};
 use super::{Mover, Progress};
 pub(super) use bulk::Leaves;
 pub(super) use leaf::Form;
-use leaf::{LEAF_BYTES, Leaf, Splice};
+use leaf::{LEAF_BYTES, Leaf, MAX_LEAF_BYTES, Splice};
 use node::{Body, Edited, Node};
 
 /// Each further level takes five times as many edits, so no tree reaches this depth.
@@ -157,6 +157,10 @@ impl Tree {
             if records.0.is_empty() {
                 let (Position { slot, .. }, leaf) = self.locate(rank);
                 let leaf = leaf?;
+                if leaf.capacity() > MAX_LEAF_BYTES && !ranks.is_empty() {
+                    // The CPU does not foresee the next piece of a long string.
+                    self.locate(ranks.start).1.into_iter().for_each(Leaf::prefetch_piece);
+                }
                 // An entry is long, so a walk decodes at most twice as many as it has returned.
                 let wanted = rank - first + 1;
                 records = leaf.read(slot, wanted.min(MAX_DECODED).min(ranks.end - rank), texts);

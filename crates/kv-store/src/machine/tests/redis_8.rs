@@ -86,6 +86,31 @@ fn msetex_sets_all_keys_or_none() {
 }
 
 #[test]
+fn bitop_gives_strings_in_pieces_the_result_of_whole_ones() {
+    let mut driver = super::Driver::new();
+    let mut run = |line: String| driver.effects(super::programs::START, &line);
+    for (number, length) in [90_001, 70_000, 81_920].into_iter().enumerate() {
+        let value: String =
+            (0..length).map(|at: usize| char::from(b'0' + (at * at / (7 + number) % 70) as u8)).collect();
+        run(format!("MSET whole{number} {value} cut{number} {value}"));
+        run(format!("SETRANGE cut{number} 0 0"));
+    }
+    for operation in ["AND", "OR", "XOR", "DIFF", "ONE"] {
+        run(format!("BITOP {operation} whole{operation} whole2 whole0 whole1"));
+        run(format!("BITOP {operation} cut{operation} cut2 cut0 cut1"));
+    }
+    let sources = [2, 0, 1].map(|number| driver.get(&format!("whole{number}")).unwrap());
+    let and = (0..90_001).map(|at| sources.iter().fold(0xff, |all, it| all & it.get(at).unwrap_or(&0)));
+    assert!(and.eq(driver.get("cutAND").unwrap()));
+    for operation in ["AND", "OR", "XOR", "DIFF", "ONE"] {
+        assert!(
+            driver.get(&format!("cut{operation}")) == driver.get(&format!("whole{operation}")),
+            "{operation}"
+        );
+    }
+}
+
+#[test]
 fn bitop_compares_the_first_source_with_the_others() {
     let lines = [
         "BITFIELD a SET u8 0 240 => [0]",

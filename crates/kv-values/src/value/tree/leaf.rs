@@ -26,6 +26,9 @@ pub(super) const LEAF_BYTES: usize = 1024 - SHARED_BYTES;
 /// In place of [`LEAF_BYTES`], for a leaf of [entries] that have many names.
 pub(super) const MAX_LEAF_BYTES: usize = 4096 - SHARED_BYTES;
 
+/// A leaf with one piece of a long string is shorter.
+const PIECE_LEAF_BYTES: usize = MAX_LEAF_BYTES + 64;
+
 pub(super) const START_BYTES: usize = size_of::<u16>();
 
 /// A clone shares the buffer. The rank of a record within a leaf is its *slot*.
@@ -169,6 +172,11 @@ impl Leaf {
     #[inline]
     pub(super) fn prefetch(&self) {
         prefetch(&self.buffer[..self.capacity().min(LEAF_BYTES)]);
+    }
+
+    #[inline]
+    pub(super) fn prefetch_piece(&self) {
+        prefetch(&self.buffer[..self.capacity().min(PIECE_LEAF_BYTES)]);
     }
 
     #[inline]
