@@ -151,22 +151,25 @@ impl<'a> Subject<'a> {
     }
 }
 
+/// A field, or its start.
+type Field = SmallVec<u8, 64>;
+
 /// Returns the start of the fields of a section.
 #[inline]
-fn prefix(section: u8, names: &[&[u8]]) -> Vec<u8> {
-    let mut prefix = Vec::with_capacity(64);
+fn prefix(section: u8, names: &[&[u8]]) -> Field {
+    let mut prefix = Field::new();
     prefix.push(section);
     for name in names {
-        prefix.extend_from_slice(&(name.len() as u32).to_be_bytes());
-        prefix.extend_from_slice(name);
+        prefix.extend_from_slice_copy(&(name.len() as u32).to_be_bytes());
+        prefix.extend_from_slice_copy(name);
     }
     prefix
 }
 
 #[inline]
-fn field(section: u8, names: &[&[u8]], last: &[u8]) -> Vec<u8> {
+fn field(section: u8, names: &[&[u8]], last: &[u8]) -> Field {
     let mut field = prefix(section, names);
-    field.extend_from_slice(last);
+    field.extend_from_slice_copy(last);
     field
 }
 
@@ -208,7 +211,7 @@ pub struct Stream<'a>(pub &'a Collection);
 impl<'a> Stream<'a> {
     /// The ranks of the fields that begin with `prefix`.
     #[inline]
-    fn section(self, mut prefix: Vec<u8>) -> Range<usize> {
+    fn section(self, mut prefix: Field) -> Range<usize> {
         let start = self.0.rank(0, &prefix);
         while prefix.pop_if(|last| *last == u8::MAX).is_some() {}
         *prefix.last_mut().expect("it begins with a letter") += 1;
@@ -218,7 +221,7 @@ impl<'a> Stream<'a> {
     /// The ranks of the fields that consist of `prefix` and an ID from `first` to `last`.
     #[inline]
     fn between(self, prefix: &[u8], first: Id, last: Id) -> Range<usize> {
-        let mut field = SmallVec::<u8, 64>::from(prefix);
+        let mut field = Field::from(prefix);
         field.extend_from_slice_copy(&first.0.to_be_bytes());
         let start = self.0.rank(0, &field);
         field[prefix.len()..].copy_from_slice(&last.0.to_be_bytes());
@@ -301,12 +304,12 @@ impl<'a> Stream<'a> {
 
     #[inline]
     pub fn group_count(self) -> usize {
-        self.section(vec![b'g']).len()
+        self.section(prefix(b'g', &[])).len()
     }
 
     #[inline]
     pub fn groups(self) -> impl Iterator<Item = (&'a [u8], Group)> {
-        self.0.range(self.section(vec![b'g'])).map(|(field, value)| (&field[1..], group(value)))
+        self.0.range(self.section(prefix(b'g', &[]))).map(|(field, value)| (&field[1..], group(value)))
     }
 
     #[inline]
@@ -334,7 +337,7 @@ impl<'a> Stream<'a> {
     /// The pending entries of a group that may [be idle](Pending::is_idle), the longest idle first.
     /// Those of one millisecond are in the order of their IDs.
     pub fn idle(self, group: &'a [u8], now: u64, least: u64) -> impl Iterator<Item = Id> {
-        let all = self.0.as_large().expect("no stream is packed").deliveries(prefix(b'p', &[group]));
+        let all = self.0.as_large().expect("no stream is packed").deliveries(prefix(b'p', &[group]).to_vec());
         all.take_while(move |(time, _)| least == 0 || *time <= now.saturating_sub(least))
             .map(|(_, id)| Id::of(id))
     }
@@ -434,13 +437,16 @@ impl StreamEditor<'_> {
     /// Makes an entry pending for a consumer, in place of any other.
     #[inline]
     pub fn assign(&mut self, group: &[u8], id: Id, Pending { consumer, delivered, deliveries }: &Pending) {
-        let former = self.read().pending(group, id).filter(|former| former.consumer != *consumer);
+        let former = self.read().pending(group, id).map(|former| former.consumer);
         let id = id.0.to_be_bytes();
-        if let Some(former) = former {
-            self.0.delete(&field(b'o', &[group, &former.consumer], &id));
+        let changes_owner = former.as_ref() != Some(consumer);
+        if let Some(former) = former.filter(|_| changes_owner) {
+            self.0.delete(&field(b'o', &[group, &former], &id));
         }
         self.0.put(&field(b'p', &[group], &id), &value(&[*delivered, *deliveries], consumer));
-        self.0.put(&field(b'o', &[group, consumer], &id), &[]);
+        if changes_owner {
+            self.0.put(&field(b'o', &[group, consumer], &id), &[]);
+        }
     }
 
     /// Remembers the entry for a message of a producer.

@@ -145,7 +145,7 @@ fn any_edits_agree_with_a_map_and_with_plain_leaves_and_old_versions_stay() {
             let own = model.iter().filter(|(name, _)| name.len() == 22 && name.starts_with(b"p\0\0\0\x01\0"));
             let mut idle = Vec::from_iter(own.map(|(name, value)| (pending(value).delivered, Id::of(name))));
             idle.sort();
-            let all = stream.as_large().unwrap().deliveries(prefix(b'p', &[&[0]]));
+            let all = stream.as_large().unwrap().deliveries(prefix(b'p', &[&[0]]).to_vec());
             let all = all.filter(|(_, id)| id.len() == 16).map(|(time, id)| (time, Id::of(id)));
             assert_eq!(Vec::from_iter(all), idle, "seed {seed}");
         }
