@@ -2,6 +2,7 @@
 
 use std::ops::Bound;
 
+use fiber_runtime::cache::prefetch;
 use kv_protocol::command::position::hash;
 use kv_values::tunable::Tunable;
 use kv_values::value::Shared;
@@ -63,6 +64,9 @@ impl Table {
             due <= time && count < PREFETCH_KEYS
         });
         self.prefetch(&hashes[..count]);
+        self.prefetch_step(&hashes[..count], &mut [0; PREFETCH_KEYS], |shard, sort_key, _| {
+            shard[page_index(shard, sort_key)].1.earliest.name.as_deref().into_iter().for_each(prefetch);
+        });
     }
 
     /// If too many entries are stale, replaces those of some pages from the hash `cursor` on, and
