@@ -25,7 +25,6 @@ use kv_protocol::command::read::KeyPageBuilder;
 use kv_protocol::command::reserved::RESERVED_DATABASE;
 use kv_values::value::Mover;
 
-use super::due::Entry;
 use super::footprint::Footprint;
 use super::horizon::Horizon;
 use super::item::{Datum, Item};
@@ -165,35 +164,10 @@ impl Database {
         self.past.memory_bytes() as u64 + self.preserved.memory_bytes()
     }
 
-    /// No key or field expires before this time; `u64::MAX` if none has a deadline.
+    /// The newest versions, among which [expiry](Table::next_due) finds its keys.
     #[inline]
-    pub(crate) fn first_due(&self) -> u64 {
-        self.newest.deadlines.first()
-    }
-
-    /// See [`Table::next_due`].
-    pub(crate) fn next_due(&self, time: u64) -> Option<Entry> {
-        self.newest.next_due(time)
-    }
-
-    /// See [`Table::prefetch_due`].
-    pub(crate) fn prefetch_due(&self, time: u64, each: impl FnMut(&[u8])) {
-        self.newest.prefetch_due(time, each);
-    }
-
-    /// See [`Table::refresh`].
-    pub(crate) fn refresh_deadlines(&self, cursor: u64) -> Option<u64> {
-        self.newest.refresh(cursor)
-    }
-
-    /// See [`Table::visit_all_due`].
-    pub(crate) fn visit_all_due(&self, time: u64, visit: impl FnMut(&[u8], Held<'_>) -> bool) {
-        self.newest.visit_all_due(time, visit);
-    }
-
-    /// See [`Table::visit_first_due`].
-    pub(crate) fn visit_first_due(&self, time: u64, mut visit: impl FnMut(&[u8]) -> bool) {
-        self.newest.visit_first_due(time, |key, _| visit(key));
+    pub(crate) fn table(&self) -> &Table {
+        &self.newest
     }
 
     /// Returns a random key. It may have changed or be gone.

@@ -58,35 +58,6 @@ type Block = Vec<u8>;
 /// A lower bound. A short one lies in the tree itself, so a search follows no pointer to it.
 type Lower = SmallVec<u8, 24>;
 
-/// The end of a set. Deadlines mostly ascend, and are then added without a search.
-#[derive(Default)]
-struct Greatest {
-    /// No key is greater.
-    bound: Vec<u8>,
-    /// The bound is known to be the last key of the last block.
-    is_member: bool,
-}
-
-impl Greatest {
-    /// Notes a key that is added. If it follows the last key, returns the bytes that both share.
-    fn raise(&mut self, key: &[u8]) -> Option<usize> {
-        let shared = common(&self.bound, key);
-        if key.get(shared) <= self.bound.get(shared) {
-            return None;
-        }
-        self.bound.truncate(shared);
-        self.bound.extend_from_slice(&key[shared..]);
-        std::mem::replace(&mut self.is_member, true).then_some(shared)
-    }
-
-    fn note_removal(&mut self, key: &[u8], is_empty: bool) {
-        self.is_member &= key != self.bound;
-        if is_empty {
-            *self = Greatest::default();
-        }
-    }
-}
-
 impl std::fmt::Debug for KeySet {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("KeySet").field("blocks", &self.blocks.lock(|blocks| blocks.len())).finish()
@@ -106,17 +77,11 @@ impl KeySet {
     pub(super) fn insert(&self, key: &[u8]) -> bool {
         self.blocks.lock(|blocks| {
             let mut divided = None;
-            let is_new = match blocks.greatest.raise(key) {
-                Some(shared) => blocks.change_last(|block| {
-                    divided = add_or_divide(block, &Position { at: block.len(), shared, following: 0 }, key);
-                    true
-                }),
-                None => blocks.change(key, |_, block| {
-                    let Err(position) = find(block, key) else { return false };
-                    divided = add_or_divide(block, &position, key);
-                    true
-                }),
-            };
+            let is_new = blocks.change(key, |_, block| {
+                let Err(position) = find(block, key) else { return false };
+                divided = add_or_divide(block, &position, key);
+                true
+            });
             if let Some((lower, block)) = divided {
                 blocks.insert(lower, block);
             }
@@ -127,9 +92,7 @@ impl KeySet {
     /// Sets the keys of a set that has none.
     pub(super) fn fill(&self, keys: Keys) {
         assert_eq!(self.len(), 0, "a set is filled once");
-        let greatest = Greatest { bound: keys.last.last.clone(), is_member: false };
-        let mut filled = Blocks::from_iter(keys.finish());
-        filled.greatest = greatest;
+        let filled = Blocks::from_iter(keys.finish());
         self.blocks.lock(|blocks| *blocks = filled);
     }
 
@@ -165,7 +128,6 @@ impl KeySet {
                 Some((lower, _)) => join_neighbour(blocks, &lower),
                 None => {}
             }
-            blocks.greatest.note_removal(key, blocks.keys() == 0);
             was_there
         })
     }
@@ -599,26 +561,6 @@ mod tests {
         let mut key = if random.below(3) == 0 { b"user:".to_vec() } else { Vec::new() };
         key.extend((0..length).map(|_| [0, b'a', 0xfe][random.below(letters) as usize]));
         key
-    }
-
-    #[test]
-    fn keys_that_mostly_ascend_agree_with_a_model() {
-        kv_values::tunable::use_small_limits();
-        let mut random = SplitMix64::new(1);
-        let set = KeySet::new();
-        let mut model = BTreeSet::<Vec<u8>>::new();
-        for step in 0..6000_u64 {
-            // The set is empty again and again, and the keys then begin anew.
-            let additions = if step % 1000 < 400 { 8 } else { 2 };
-            let key = [&(step % 1000 / 2).to_be_bytes()[..], &random_key(&mut random)].concat();
-            if random.below(10) < additions {
-                assert_eq!(set.insert(&key), model.insert(key.clone()), "step {step}");
-                assert!(!set.insert(&key), "step {step}");
-            } else if let Some(key) = if step % 3 == 0 { model.pop_first() } else { model.pop_last() } {
-                assert!(set.remove(&key), "step {step}");
-            }
-            assert!(step % 20 != 0 || content(&set).iter().eq(&model), "step {step}");
-        }
     }
 
     #[test]

@@ -298,8 +298,8 @@ impl Page {
         })
     }
 
-    /// Counts the records for which `due` returns a time, and returns the first of them by that time
-    /// and the key.
+    /// Counts the records for which `due` returns a time, and returns the first of them by that
+    /// time and the key.
     #[inline(always)]
     pub(super) fn earliest_key(&self, due: impl Fn(&Held<'_>) -> u64) -> (u32, Option<(u64, &[u8])>) {
         self.prefetch_records();

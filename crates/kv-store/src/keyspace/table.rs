@@ -67,7 +67,7 @@ const PAGE_RECORDS: usize = 16;
 type Shard = Vec<(u64, Shared<Page>)>;
 
 /// The table.
-pub(super) struct Table {
+pub(crate) struct Table {
     shards: Box<[Spin<Shard>; 1 << SHARD_BITS]>,
     /// Changed by the writer alone.
     records: AtomicUsize,
@@ -359,8 +359,8 @@ impl Table {
     }
 
     /// Calls `visit` for each page from a hash on, until it returns false. `visit` also gets the
-    /// first hash of the shard, and the first sort key that is wanted. The records of the next pages
-    /// are prefetched if it `reads_all`.
+    /// first hash of the shard, and the first sort key that is wanted. If it `reads_all`, the
+    /// records of the next pages are prefetched.
     #[inline(always)]
     fn visit_pages(&self, from: u64, reads_all: bool, mut visit: impl FnMut(u64, u64, &Page) -> bool) {
         let first = from >> (64 - SHARD_BITS);

@@ -35,7 +35,8 @@ impl KvMachine {
     /// Whether a key of a database has expired and waits to be removed.
     #[inline]
     pub(super) fn finds_expired(&self, database: u8) -> bool {
-        self.has_expired_keys(database) && self.contents.database(database).next_due(self.time).is_some()
+        self.has_expired_keys(database)
+            && self.contents.database(database).table().next_due(self.time).is_some()
     }
 
     pub(super) fn set_time(&mut self, index: u64, time: u64) {
@@ -67,7 +68,7 @@ impl KvMachine {
     #[inline(never)]
     fn remove_first(&mut self, index: u64, database: u8, most: usize) -> usize {
         for count in 0..most {
-            let keys = self.contents.database(database);
+            let keys = self.contents.database(database).table();
             let Some(next) = keys.next_due(self.time) else { return count };
             if count.is_multiple_of(PREFETCH_KEYS) {
                 keys.prefetch_due(self.time, |key| self.contents.departed.prefetch(database, key));
@@ -82,7 +83,7 @@ impl KvMachine {
         let mut pause = None;
         for database in self.used {
             let cursor = &mut self.databases[usize::from(database)].stale_cursor;
-            if let Some(next) = self.contents.database(database).refresh_deadlines(*cursor) {
+            if let Some(next) = self.contents.database(database).table().refresh(*cursor) {
                 *cursor = next;
                 pause = Some(STEP_PAUSE);
             }
@@ -173,7 +174,7 @@ impl KvMachine {
     /// Whether some keys or fields of a database may have expired, and were not removed yet.
     #[inline]
     pub(super) fn has_expired_keys(&self, database: u8) -> bool {
-        self.contents.database(database).first_due() <= self.time
+        self.contents.database(database).table().first_due() <= self.time
     }
 
     /// What a key holds, if it is one of them.

@@ -98,7 +98,7 @@ impl KvMachine {
             return;
         }
         let mut all = Vec::new();
-        self.contents.database(0).visit_all_due(time, |key, held| {
+        self.contents.database(0).table().visit_all_due(time, |key, held| {
             all.extend(held.string.map(|value| due::entry(value.due(), key)));
             true
         });

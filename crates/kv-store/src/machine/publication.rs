@@ -135,8 +135,12 @@ impl KvMachine {
         let databases = self.counts();
         let versions: usize =
             self.used.into_iter().map(|database| self.contents.database(database).versions()).sum();
-        let first =
-            self.used.into_iter().map(|it| self.contents.database(it).first_due()).min().unwrap_or(u64::MAX);
+        let first = self
+            .used
+            .into_iter()
+            .map(|it| self.contents.database(it).table().first_due())
+            .min()
+            .unwrap_or(u64::MAX);
         Summary {
             applied_index: self.index,
             revision: self.revision,

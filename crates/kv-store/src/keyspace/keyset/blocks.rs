@@ -8,7 +8,7 @@ use kv_protocol::command::random;
 use kv_values::value::Mover;
 use kv_values::value::record::ordinal_of;
 
-use super::{Block, Greatest, Lower, MAX_BYTES};
+use super::{Block, Lower, MAX_BYTES};
 
 /// Defragmentation builds the tree of up to this number of blocks anew, in about a millisecond. The
 /// nodes of a larger tree stay where they are.
@@ -22,7 +22,6 @@ pub(super) struct Blocks {
     /// random.
     bounds: Vec<Lower>,
     keys: usize,
-    pub(super) greatest: Greatest,
 }
 
 /// A key or a bound after its first 16 bytes as numbers, which are filled with zeros. These decide
@@ -67,12 +66,6 @@ impl Blocks {
     /// Calls `change` with the first block.
     pub(super) fn change_first<T>(&mut self, change: impl FnOnce(&mut Block) -> T) -> T {
         let (block, _) = self.by_bound.first_entry().expect("a set has a block").into_mut();
-        counted(block, &mut self.keys, change)
-    }
-
-    /// Calls `change` with the last block.
-    pub(super) fn change_last<T>(&mut self, change: impl FnOnce(&mut Block) -> T) -> T {
-        let (block, _) = self.by_bound.last_entry().expect("a set has a block").into_mut();
         counted(block, &mut self.keys, change)
     }
 

@@ -20,9 +20,15 @@ const SEARCHED_PAGES: usize = 64;
 const PASSED_PAGES: usize = 2048;
 
 impl Table {
+    /// No key or field expires before this time; `u64::MAX` if none has a deadline.
+    #[inline]
+    pub(crate) fn first_due(&self) -> u64 {
+        self.deadlines.first()
+    }
+
     /// Returns the entry of the key that expires next, if it is due until `time`. No stale entry is
     /// due then, or comes before it. It may yield.
-    pub(in crate::keyspace) fn next_due(&self, time: u64) -> Option<Entry> {
+    pub(crate) fn next_due(&self, time: u64) -> Option<Entry> {
         let mut searched = 0_usize;
         while self.deadlines.first() <= time {
             let first = self.deadlines.entries.first(|entry| Entry::from(entry))?;
@@ -50,8 +56,8 @@ impl Table {
         })
     }
 
-    /// Prefetches some keys that are likely to expire next and until `time`, and passes them to `each`.
-    pub(in crate::keyspace) fn prefetch_due(&self, time: u64, mut each: impl FnMut(&[u8])) {
+    /// Prefetches some keys that are likely to expire next and until `time`. `each` gets them, too.
+    pub(crate) fn prefetch_due(&self, time: u64, mut each: impl FnMut(&[u8])) {
         let mut hashes = [0; PREFETCH_KEYS];
         let mut count = 0;
         self.deadlines.entries.visit(Bound::Unbounded, |entry| {
@@ -71,7 +77,7 @@ impl Table {
 
     /// If too many entries are stale, replaces those of some pages from the hash `cursor` on, and
     /// returns the next cursor.
-    pub(in crate::keyspace) fn refresh(&self, cursor: u64) -> Option<u64> {
+    pub(crate) fn refresh(&self, cursor: u64) -> Option<u64> {
         if self.deadlines.stale_entries() <= MAX_STALE_ENTRIES.get() {
             return None;
         }
@@ -96,11 +102,7 @@ impl Table {
 
     /// Calls `visit` for each key that is due until `time`, until it returns false. It passes all
     /// pages, and may yield.
-    pub(in crate::keyspace) fn visit_all_due(
-        &self,
-        time: u64,
-        mut visit: impl FnMut(&[u8], Held<'_>) -> bool,
-    ) {
+    pub(crate) fn visit_all_due(&self, time: u64, mut visit: impl FnMut(&[u8], Held<'_>) -> bool) {
         let mut passed = 0_usize;
         self.visit_pages(0, false, |_, from, page| {
             passed += 1;
@@ -114,18 +116,14 @@ impl Table {
 
     /// As [`Table::visit_all_due`], but passes only the pages that are due, the earliest first. It
     /// may skip or repeat a page that the writer changes meanwhile.
-    pub(in crate::keyspace) fn visit_first_due(
-        &self,
-        time: u64,
-        mut visit: impl FnMut(&[u8], Held<'_>) -> bool,
-    ) {
+    pub(crate) fn visit_first_due(&self, time: u64, mut visit: impl FnMut(&[u8], Held<'_>) -> bool) {
         self.deadlines.entries.visit(Bound::Unbounded, |entry| {
             parts(entry).0 <= time && self.visit_due_in(&self.page_of(entry), 0, time, &mut visit)
         });
     }
 
     /// Calls `visit` for the keys of a random page that are due at any time.
-    pub(in crate::keyspace) fn visit_some_due(&self, mut visit: impl FnMut(&[u8], Held<'_>) -> bool) {
+    pub(crate) fn visit_some_due(&self, mut visit: impl FnMut(&[u8], Held<'_>) -> bool) {
         if let Some(entry) = self.deadlines.entries.sample() {
             self.visit_due_in(&self.page_of(&entry), 0, u64::MAX, &mut visit);
         }

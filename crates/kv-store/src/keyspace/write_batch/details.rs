@@ -280,7 +280,7 @@ impl WriteBatch<'_> {
         for &database in databases {
             let mut keys =
                 BTreeSet::from_iter(self.unstored(database).map(|it| Bytes::copy_from_slice(it.key())));
-            self.contents.database(database).visit_all_due(time, |key, _| {
+            self.contents.database(database).table().visit_all_due(time, |key, _| {
                 self.pass_key();
                 keys.insert(Bytes::copy_from_slice(key));
                 true
@@ -305,7 +305,7 @@ impl WriteBatch<'_> {
         let frozen = own.as_deref().and_then(|own| own.moving(Phase::Frozen));
         let (contents, time) = (self.contents, self.time);
         for database in 0..DATABASES {
-            contents.database(database).visit_first_due(time, |key| {
+            contents.database(database).table().visit_first_due(time, |key, _| {
                 self.pass_key();
                 let is_frozen =
                     frozen.is_some_and(|it| it.slots.contains(slot(key)) && !is_hidden(database, key));

@@ -86,8 +86,8 @@ fn assert_agrees(driver: &Driver, model: &Model, later: u64, context: &str) {
     let expected = BTreeSet::from_iter(model.due(later).into_iter().map(|(_, key)| key));
     let mut all = BTreeSet::new();
     let mut first = BTreeSet::new();
-    database.visit_all_due(later, |key, _| all.insert(text(key)));
-    database.visit_first_due(later, |key| first.insert(text(key)));
+    database.table().visit_all_due(later, |key, _| all.insert(text(key)));
+    database.table().visit_first_due(later, |key, _| first.insert(text(key)));
     assert!(all == expected && first == expected, "{context}: a walk finds other keys");
 
     let summary = driver.machine.summary();

@@ -72,28 +72,6 @@ fn a_batch_that_edits_in_place_equals_its_entries_one_by_one() {
 }
 
 #[test]
-fn keys_expire_in_the_order_of_their_deadlines_however_these_were_moved() {
-    let mut random = SplitMix64::new(9);
-    let mut moved = Driver::new();
-    for _ in 0..3000 {
-        moved.effects(START, &format!("SET {} v PX {}", random.below(700), 1 + random.below(1000)));
-    }
-    // A restored state has each key under its deadline.
-    let mut exact = Driver::restored(&moved.snapshot());
-    // More keys expire at once than one entry removes.
-    for time in [100, 101, 900, 900, 900, 2000] {
-        moved.effects(START + time, "PING");
-        exact.effects(START + time, "PING");
-        let [moved, exact] = [&moved, &exact].map(|driver| driver.machine.summary());
-        assert_eq!(
-            (moved.keys, moved.state_hash, moved.has_ended),
-            (exact.keys, exact.state_hash, exact.has_ended)
-        );
-    }
-    assert_eq!((moved.machine.summary().keys, moved.machine.summary().next_deadline), (0, u64::MAX));
-}
-
-#[test]
 fn a_snapshot_in_the_order_of_hashes_gives_keys_that_ascend() {
     let mut driver = Driver::new();
     (0..2000).for_each(|number| drop(driver.effects(START, &format!("SET key{number} {number}"))));
