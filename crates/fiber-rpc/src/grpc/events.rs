@@ -62,6 +62,11 @@ impl Events {
         })
     }
 
+    /// Drops a waiting [`Event::Connection`], because the session is about to poll h2 anyway.
+    pub(crate) fn skip_connection(&self) {
+        self.state.lock(|state| state.connection = false);
+    }
+
     /// Runs `park`, which the next event ends. If there is an event already, it only yields: a
     /// socket that always has room must not starve the other fibers of the worker.
     pub(crate) fn wait(&self, park: impl FnOnce()) {

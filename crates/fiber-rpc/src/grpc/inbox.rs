@@ -6,7 +6,7 @@ use bytes::{Buf, BytesMut};
 use h2::RecvStream;
 use http::HeaderMap;
 
-use super::PREFIX;
+use super::{PREFIX, spare};
 use crate::compress::{self, Compression};
 use crate::message::Message;
 
@@ -95,8 +95,13 @@ impl Inbox {
             _ if self.has_ended && !self.buffer.is_empty() => {
                 return Err(BadMessage::Malformed("the stream ends inside a message"));
             }
-            Some(whole) => self.buffer.reserve(whole.min(MAX_AHEAD).saturating_sub(arrived)),
-            None => {}
+            Some(whole) if self.buffer.capacity() < whole.min(MAX_AHEAD) => {
+                let mut buffer =
+                    spare::take(whole).unwrap_or_else(|| BytesMut::with_capacity(whole.min(MAX_AHEAD)));
+                buffer.extend_from_slice(&self.buffer);
+                self.buffer = buffer;
+            }
+            Some(_) | None => {}
         }
         Ok(false)
     }
@@ -109,12 +114,8 @@ impl Inbox {
         }
         let flag = self.buffer.get_u8();
         let size = self.buffer.get_u32() as usize;
-        let payload = self.buffer.split_to(size).freeze();
+        let payload = self.split(size).freeze();
         self.released = 0;
-        if self.buffer.is_empty() {
-            // A quiet stream must not keep the memory of its last message.
-            self.buffer = BytesMut::new();
-        }
         let mut message = Message { payload, compression: self.encoding.to_wire(), original_size: 0 };
         match (flag, self.encoding) {
             (0, _) => {}
@@ -130,6 +131,19 @@ impl Inbox {
     pub(crate) fn trailers(&mut self, cx: &mut Context<'_>) -> Option<HeaderMap> {
         let Poll::Ready(Ok(trailers)) = self.body.poll_trailers(cx) else { return None };
         trailers
+    }
+
+    /// Takes the first `size` bytes. A shorter rest is copied, or a quiet stream would keep the
+    /// memory of its last message.
+    fn split(&mut self, size: usize) -> BytesMut {
+        if self.buffer.len() > 2 * size {
+            return self.buffer.split_to(size);
+        }
+        let rest = BytesMut::from(&self.buffer[size..]);
+        let mut first = std::mem::replace(&mut self.buffer, rest);
+        first.truncate(size);
+        spare::keep(&mut first);
+        first
     }
 
     /// gzip ends with the original size (RFC 1952). As in the native protocol, that size is checked

@@ -28,9 +28,6 @@ pub(super) const MAX_READ: usize = 128 << 10;
 /// Bytes of output at which h2 has to wait. One system call sends the frames of all streams.
 const MAX_OUTPUT: usize = 256 << 10;
 
-/// Memory for output that a quiet connection keeps.
-const KEPT_OUTPUT: usize = 16 << 10;
-
 /// The connection that owns the socket. It shuts the socket down when its session has ended.
 type Socket = Arc<dyn AsRef<Transport> + Send + Sync>;
 
@@ -59,6 +56,8 @@ struct Buffers {
     reader: Option<Fiber>,
     has_received: bool,
     output: Vec<u8>,
+    /// The memory of the last writer, for the output beside the next one.
+    spare: Vec<u8>,
     /// h2 has found the output full.
     wants_room: bool,
     has_writer: bool,
@@ -116,19 +115,28 @@ impl Link {
         let is_flushed = sent == output.len();
         if is_flushed {
             output.clear();
-            if (1..KEPT_OUTPUT).contains(&sent) {
-                output.shrink_to(KEPT_OUTPUT);
-            }
             ends.buffers.lock(|buffers| buffers.output = output);
         } else {
-            ends.buffers.lock(|buffers| buffers.has_writer = true);
+            ends.buffers.lock(|buffers| {
+                buffers.has_writer = true;
+                buffers.output = take(&mut buffers.spare);
+            });
             let ends = Arc::clone(ends);
-            FiberBuilder::new().name("grpc writer").spawn_local(move || ends.write(&output[sent..])).detach();
+            FiberBuilder::new().name("grpc writer").spawn_local(move || ends.write(output, sent)).detach();
         }
         if ends.buffers.lock(|buffers| take(&mut buffers.wants_room)) {
             ends.events.push(Event::Connection);
         }
         is_flushed
+    }
+
+    /// Frees the memory that a burst has left. The session calls it every few seconds.
+    pub(crate) fn trim(&self) {
+        self.ends.buffers.lock(|buffers| {
+            buffers.input.shrink_to(MIN_READ);
+            buffers.output.shrink_to(MIN_READ);
+            buffers.spare = Vec::new();
+        });
     }
 
     /// Whether the peer reads so slowly that h2 cannot write.
@@ -186,10 +194,10 @@ impl Ends {
         let mut size = MIN_READ;
         loop {
             bytes.clear();
-            bytes.shrink_to(2 * size);
+            bytes.shrink_to(8 * size);
             match self.transport().append(&mut bytes, size, &mut []) {
                 Ok(0) => return Disconnect::Eof,
-                Ok(read) => size = (2 * read).next_power_of_two().clamp(MIN_READ, MAX_READ),
+                Ok(read) => size = (2 * read).next_power_of_two().max(size / 2).clamp(MIN_READ, MAX_READ),
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) => return Disconnect::Read(error),
             }
@@ -197,16 +205,18 @@ impl Ends {
                 park();
             }
             self.events.push(Event::Connection);
-            // The session answers before the next read, which would most likely find nothing.
-            fiber_runtime::yield_now();
         }
     }
 
     /// Body of a writer fiber. The write timeout of the socket bounds it.
-    fn write(&self, bytes: &[u8]) {
-        match self.transport().write_all(bytes) {
+    fn write(&self, mut bytes: Vec<u8>, sent: usize) {
+        match self.transport().write_all(&bytes[sent..]) {
             Ok(()) => {
-                self.buffers.lock(|buffers| buffers.has_writer = false);
+                bytes.clear();
+                self.buffers.lock(|buffers| {
+                    buffers.has_writer = false;
+                    buffers.spare = bytes;
+                });
                 self.events.push(Event::Connection);
             }
             Err(error) => self.fail(Disconnect::Write(error)),

@@ -25,6 +25,7 @@ mod events;
 pub(crate) mod headers;
 mod inbox;
 mod link;
+mod spare;
 pub(crate) mod status;
 
 pub(crate) use self::chunk::Chunk;

@@ -353,6 +353,7 @@ impl<'a> Session<'a> {
     /// PING frames, the default policy of gRPC servers would allow one probe in five minutes.
     fn probe(&mut self) {
         self.is_probing = true;
+        self.link.trim();
         // It fails while the previous acknowledgement is missing, which then is the sign of life.
         let _ = self.h2.set_initial_window_size(grpc::window(self.config.windows.stream));
         self.events.push(Event::Connection);

@@ -7,6 +7,8 @@ mod requests;
 mod responses;
 mod unsent;
 
+use std::convert::Infallible;
+use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
@@ -66,6 +68,7 @@ struct Session<'a> {
     has_logged_in: bool,
     unsent: Unsent<'a>,
     early_resets: usize,
+    has_begun_call: bool,
     is_going_away: bool,
     /// When a check last found traffic, or running calls.
     active_at: Instant,
@@ -100,7 +103,10 @@ impl Connection {
         let events = Events::new();
         let (link, pipe) = Link::start(self.clone(), &events);
         let cause = match link.block_on(settings(shared).handshake(pipe), deadline) {
-            Some(Ok(h2)) => Session::new(shared, self, events, &link, h2).run(),
+            Some(Ok(h2)) => {
+                let Err(cause) = Session::new(shared, self, events, &link, h2).run();
+                cause
+            }
             Some(Err(error)) => link.cause(Err(error)),
             None => Disconnect::Idle(shared.limits.handshake_timeout),
         };
@@ -162,13 +168,14 @@ impl<'a> Session<'a> {
             has_logged_in: shared.admission.is_none(),
             unsent: Unsent::new(shared, connection),
             early_resets: 0,
+            has_begun_call: false,
             is_going_away: false,
             active_at: now,
             written_at: now,
         }
     }
 
-    fn run(mut self) -> Disconnect {
+    fn run(mut self) -> Result<Infallible, Disconnect> {
         let limits = &self.shared.limits;
         let shortest = limits.idle_timeout.min(limits.frame_timeout).min(limits.write_timeout);
         let interval =
@@ -177,8 +184,11 @@ impl<'a> Session<'a> {
         let waker = self.events.connection_waker();
         let outbox = self.connection.outbox();
         loop {
-            if let Err(cause) = self.handle_events(&waker) {
-                return cause;
+            self.handle_events(&waker)?;
+            if take(&mut self.has_begun_call) && self.connection.calls_running() > 0 {
+                // Quick handlers end meanwhile, and one send takes all frames.
+                yield_last();
+                self.handle_events(&waker)?;
             }
             self.unsent.report();
             let is_flushed = self.link.flush() && self.unsent.is_empty();
@@ -189,14 +199,12 @@ impl<'a> Session<'a> {
                 }
             });
             if outbox.is_closed() {
-                return Disconnect::Eof;
+                return Err(Disconnect::Eof);
             }
             let now = time::now();
             if now >= next_check {
                 next_check = now + interval;
-                if let Err(cause) = self.check_timeouts(now) {
-                    return cause;
-                }
+                self.check_timeouts(now)?;
             }
         }
     }
@@ -233,6 +241,7 @@ impl<'a> Session<'a> {
                 let _ = self.h2.poll_closed(&mut Context::from_waker(waker));
                 return Err(Disconnect::Resets);
             }
+            self.events.skip_connection();
             match self.h2.poll_accept(&mut Context::from_waker(waker)) {
                 Poll::Pending => return Ok(()),
                 Poll::Ready(Some(Ok((request, respond)))) => self.accept(request, respond),
@@ -265,6 +274,7 @@ impl<'a> Session<'a> {
             // A call that races with the end of the connection then learns that it was not begun.
             self.go_away();
         }
+        self.link.trim();
         self.early_resets = 0;
         self.refuse_slow_requests(now);
         Ok(())

@@ -267,6 +267,7 @@ impl Session<'_> {
     /// Hands a call to the dispatch. Its answer, or its refusal, comes through the outbox.
     fn begin(&mut self, mut header: Header, message: Message, since: Instant) {
         let call_id = header.call_id;
+        self.has_begun_call = true;
         self.early_resets = self.early_resets.saturating_sub(1);
         let reservation = self.reserved.release(call_id).and_then(|arrived| arrived.reservation);
         header.original_size = message.original_size;
