@@ -61,14 +61,26 @@ pub(crate) fn observed(
     limit: Duration,
     observers: &Observers<'_>,
 ) -> Result<Vec<Reading>, String> {
-    let under = |tool: &[String], ask: &str| [tool, &words(programs, contestant, ask)].concat();
-    let server = Server::start(&under(&observers.server, "serve"), Some(&last_processor()))?;
+    between(programs, (contestant, "serve"), (contestant, ask), limit, observers)
+}
+
+/// As [`observed`], for a server and a client of any contestants, each with its question.
+pub(crate) fn between(
+    programs: &Programs,
+    (serving, serve): (Contestant, &str),
+    (calling, ask): (Contestant, &str),
+    limit: Duration,
+    observers: &Observers<'_>,
+) -> Result<Vec<Reading>, String> {
+    let under = |tool: &[String], contestant, ask: &str| [tool, &words(programs, contestant, ask)].concat();
+    let server = Server::start(&under(&observers.server, serving, serve), Some(&last_processor()))?;
     let address = match observers.between {
         Some(between) => between(server.address).map_err(|error| error.to_string())?,
         None => server.address,
     };
     let ask = format!("{ask} address={address} server={}", server.id());
-    let mut results = programs::ask(&under(&observers.client, &ask), Some(first_processor()), limit)?;
+    let mut results =
+        programs::ask(&under(&observers.client, calling, &ask), Some(first_processor()), limit)?;
     match programs::find(&Ok(results.clone()), "errors") {
         Ok(0.0) | Err(_) => {}
         Ok(errors) => return Err(format!("{errors} errors")),

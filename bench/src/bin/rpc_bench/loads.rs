@@ -1,6 +1,6 @@
 //! A closed loop, by concurrent calls and connections: the rows of the targets.
 
-use moon_bench::contest::programs::{Contestant, find};
+use moon_bench::contest::programs::{Contestant, Reading, find};
 use moon_bench::contest::table::{Better, Row, Table, Target};
 
 use crate::Session;
@@ -73,6 +73,18 @@ pub(crate) fn row(
     contestants: &[Contestant],
     target: Option<Target>,
 ) -> Vec<Row> {
+    let run = |contestant, ask: &str| exchange(&session.programs, contestant, ask, session.timeout());
+    row_of(session, load, &session.turns(contestants, rounds), target, run)
+}
+
+/// As [`row`]; `run` makes the exchange of each turn.
+pub(crate) fn row_of(
+    session: &Session,
+    load: Load,
+    turns: &[Contestant],
+    target: Option<Target>,
+    run: impl Fn(Contestant, &str) -> Result<Vec<Reading>, String>,
+) -> Vec<Row> {
     let mut rows = [
         ("rate", Row::new(load.name(), "calls/s", Better::Higher, target)),
         ("p50", Row::new("  p50", "us", Better::Lower, None)),
@@ -88,8 +100,8 @@ pub(crate) fn row(
         false => format!("millis={}", session.millis),
     };
     let ask = format!("drive {} {length}", load.words());
-    for contestant in session.turns(contestants, rounds) {
-        let results = exchange(&session.programs, contestant, &ask, session.timeout());
+    for &contestant in turns {
+        let results = run(contestant, &ask);
         for (name, row) in &mut rows {
             row.add(contestant, find(&results, name));
         }

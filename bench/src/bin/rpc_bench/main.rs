@@ -9,6 +9,7 @@ mod contestants;
 mod counts;
 mod epoll;
 mod growth;
+mod grpc;
 mod loads;
 mod open;
 mod pool;
@@ -26,7 +27,7 @@ use moon_bench::contest::{self, Report};
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
-    /// What to measure; everything but `epoll` and `growth` without it.
+    /// What to measure; everything but `epoll`, `growth` and `grpc` without it.
     #[arg(value_enum)]
     questions: Vec<Question>,
     /// Rounds; in each, every contestant has one turn.
@@ -64,6 +65,8 @@ enum Question {
     Epoll,
     /// How cost grows with the payload, calls at once and connections; only when asked for.
     Growth,
+    /// gRPC servers under the same client; only when asked for, and with the feature `grpc`.
+    Grpc,
 }
 
 /// State that all measurements need.
@@ -91,7 +94,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         true => Question::value_variants()
             .iter()
             .copied()
-            .filter(|one| !matches!(one, Question::Epoll | Question::Growth))
+            .filter(|one| !matches!(one, Question::Epoll | Question::Growth | Question::Grpc))
             .collect(),
         false => arguments.questions,
     };
@@ -105,6 +108,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             Question::Counts => tables.push(counts::measure(&session)),
             Question::Pool => tables.push(pool::measure(&session)),
             Question::Epoll => tables.push(epoll::measure(&session)),
+            Question::Grpc => tables.push(grpc::measure(&session)),
             Question::Growth => tables.extend(growth::measure(&session)),
         }
     }

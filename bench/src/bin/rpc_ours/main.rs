@@ -13,6 +13,7 @@ use bench_kit::load::Load;
 use bench_kit::overload::Overload;
 use bench_kit::{Arguments, fail, serve_until_stopped, unknown};
 use fiber_rpc::frame::FrameLimits;
+use fiber_rpc::stream::Windows;
 use fiber_rpc::{
     Bytes, CallContext, Channel, ChannelConfig, Compression, Dispatch, Server, ServerLimits, Service, Status,
 };
@@ -37,6 +38,25 @@ impl Service for Echo {
 
     fn call(&self, _: &CallContext, _: &str, payload: Bytes) -> Result<Bytes, Status> {
         Ok(payload)
+    }
+}
+
+/// The echo as tonic's server has it: it decodes and encodes a message, beside the connection.
+struct MessageEcho;
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Payload {
+    #[prost(bytes = "bytes", tag = "1")]
+    data: Bytes,
+}
+
+impl Service for MessageEcho {
+    fn name(&self) -> &str {
+        SERVICE
+    }
+
+    fn call(&self, _: &CallContext, _: &str, payload: Bytes) -> Result<Bytes, Status> {
+        fiber_rpc::typed::serve(payload, Ok::<Payload, Status>)
     }
 }
 
@@ -87,10 +107,16 @@ fn serve(runtime: &Runtime, arguments: &Arguments) {
         frame: FrameLimits { max_payload: MAX_PAYLOAD, ..FrameLimits::default() },
         ..ServerLimits::default()
     };
-    let server = runtime.block_on(move || {
-        let address = SocketAddr::from(([127, 0, 0, 1], 0));
-        Server::builder().service(Echo(dispatch)).limits(limits).bind(address).map(Server::spawn)
-    });
+    let builder = match arguments.text("like") {
+        None => Server::builder().service(Echo(dispatch)).limits(limits),
+        Some("tonic") => {
+            let windows = Windows { stream: 8 << 20, connection: 64 << 20 };
+            Server::builder().service(MessageEcho).limits(ServerLimits { windows, ..limits })
+        }
+        Some(other) => fail(&format!("like={other}: not `tonic`")),
+    };
+    let server =
+        runtime.block_on(move || builder.bind(SocketAddr::from(([127, 0, 0, 1], 0))).map(Server::spawn));
     match server {
         Ok(server) => {
             serve_until_stopped(server.local_addr());
