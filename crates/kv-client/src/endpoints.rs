@@ -16,7 +16,7 @@ use fiber_rpc::{CallError, Channel, ChannelConfig, Pool, PoolConfig, Target};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_protocol::command::backend::answer_bytes;
-use kv_protocol::command::{Error, Health, Program, ReadMode, Refusal, Request, Response};
+use kv_protocol::command::{Health, Program, ReadMode, Refusal, Request};
 use kv_protocol::slots::{FIRST_SHARD, Map, ShardId, Slots};
 use kv_protocol::table::Route;
 use kv_protocol::wire::programs::ProgramAnswer;
@@ -27,27 +27,23 @@ use kv_protocol::wire::{Tagged, ask_health, programs};
 use serde::de::DeserializeOwned;
 
 use super::nearest::{Nearest, ReadTarget};
+use super::sharing::{self, Attempt, Called, Lane};
 use super::{ClerkError, Credentials, classify, is_refusal};
 
 /// The default of `max_frame_bytes`: the size of the largest frame that nodes take and send.
 const FRAME_BYTES: usize = 64 << 20;
 
+/// A call with several requests ends when its answers have this number of bytes.
+const SHARED_REPLY_BYTES: usize = 1 << 20;
+
 /// The map is asked for at most once in this time.
 const MAP_AGE: Duration = Duration::from_millis(20);
 
+/// The longest time for which the requests of a shared call wait for the map.
+const MAP_TIME: Duration = Duration::from_millis(250);
+
 /// A survey repeats no read with a larger answer.
 const MAX_SAMPLE_BYTES: usize = 64 << 10;
-
-/// How one attempt ended.
-#[derive(Debug)]
-pub(super) enum Attempt {
-    /// A node answered.
-    Answered(Result<Response, Error>),
-    /// The request was certainly not executed.
-    NotSent(String),
-    /// The request may have been executed.
-    Lost(String),
-}
 
 /// The nodes of a cluster, as far as a clerk knows them.
 #[derive(Debug)]
@@ -162,16 +158,16 @@ impl Endpoints {
         });
     }
 
-    /// Makes one attempt at a batch of one read: at the nearest node, and else at the leader.
+    /// Makes one attempt at a read: at the nearest node, and else at the leader.
     /// `timeout` applies to each of the two, and `deadline` to both together.
     pub(super) fn read(
         &self,
-        batch: &[Request; 1],
+        request: &Request,
         timeout: Duration,
         deadline: Instant,
         read_mode: ReadMode,
     ) -> Attempt {
-        let route = Route::of_request(&batch[0]);
+        let route = Route::of_request(request);
         let shard = self.owner(route);
         let choice = self.nearest.choice(shard, read_mode);
         // It is chosen first, because a node that is cut off reports that there is no leader.
@@ -181,10 +177,10 @@ impl Endpoints {
             // A scan may take much longer than the reads that were measured.
             let timeout = if let Route::Slot(_) = route { timeout.min(late) } else { timeout };
             let timeout = timeout.min(deadline.saturating_duration_since(now) / 2);
-            self.execute_at(&node, shard, batch, options(now + timeout, read_mode))
+            self.execute_at(&node, shard, request, options(now + timeout, read_mode))
         });
         let at_leader = || {
-            self.execute_at(&leader, shard, batch, options(deadline.min(time::now() + timeout), read_mode))
+            self.execute_at(&leader, shard, request, options(deadline.min(time::now() + timeout), read_mode))
         };
         let attempt = match at_nearest {
             None => at_leader(),
@@ -200,7 +196,7 @@ impl Endpoints {
         if let (Route::Slot(_), Attempt::Answered(answer @ Ok(_))) = (route, &attempt)
             && answer_bytes(answer) <= MAX_SAMPLE_BYTES
         {
-            self.survey_if_due(&choice, shard, batch, timeout, read_mode);
+            self.survey_if_due(&choice, shard, request, timeout, read_mode);
         }
         attempt
     }
@@ -209,7 +205,7 @@ impl Endpoints {
         &self,
         choice: &Arc<ReadTarget>,
         shard: Option<ShardId>,
-        batch: &[Request],
+        request: &Request,
         timeout: Duration,
         read_mode: ReadMode,
     ) {
@@ -221,7 +217,7 @@ impl Endpoints {
         let mut others = shard.map_or_else(|| self.nodes.clone(), |shard| self.members(shard));
         others.retain(|node| *node != leader);
         let pool = self.pool.clone();
-        let batch = batch.to_vec();
+        let batch = [request.clone()];
         choice.survey(leader, others, move |node| {
             let caller = Tagged::on(pool.channel_to(node), SHARD, shard);
             requests::execute(&caller, &batch, options(time::now() + timeout, read_mode))
@@ -229,32 +225,41 @@ impl Endpoints {
         });
     }
 
-    /// Sends a batch of one request to the node that seems best for a shard.
+    /// Sends a request to the node that seems best for a shard.
     pub(super) fn execute(
         &self,
         shard: Option<ShardId>,
-        batch: &[Request],
+        request: &Request,
         deadline: Instant,
         read_mode: ReadMode,
     ) -> Attempt {
-        self.execute_at(&self.choose(shard), shard, batch, options(deadline, read_mode))
+        self.execute_at(&self.choose(shard), shard, request, options(deadline, read_mode))
     }
 
-    /// Sends a batch of one request to `node`, and notes what the answer says about the leader.
+    /// Sends a request to `node`, if possible in one call with those of other fibers.
     fn execute_at(
         &self,
         node: &Target,
         shard: Option<ShardId>,
-        batch: &[Request],
+        request: &Request,
         options: Options,
     ) -> Attempt {
-        assert_eq!(batch.len(), 1, "a clerk sends one request at a time");
-        let attempt = match requests::execute(&Tagged::on(self.in_trace(node), SHARD, shard), batch, options)
+        let clerk = std::ptr::from_ref(self).addr();
+        let lane = Lane { clerk, node: node.clone(), shard, read_mode: options.read_mode };
+        sharing::attempt(lane, request, options.deadline, |batch| self.call(node, shard, batch, options))
+    }
+
+    /// Sends a batch to `node`, and notes what the answers say about the leader and the map.
+    fn call(&self, node: &Target, shard: Option<ShardId>, batch: &[Request], mut options: Options) -> Called {
+        if batch.len() > 1 {
+            options.reply_bytes = SHARED_REPLY_BYTES;
+        }
+        let failure = match requests::execute(&Tagged::on(self.in_trace(node), SHARD, shard), batch, options)
         {
-            Ok(Answers { mut answers, leader }) => {
-                let answer = answers.remove(0);
+            Ok(Answers { answers, leader }) => {
+                let first = &answers[0];
                 let stale =
-                    is_refusal(&answer, Refusal::LeaderUnreachable) || is_refusal(&answer, Refusal::NoLeader);
+                    is_refusal(first, Refusal::LeaderUnreachable) || is_refusal(first, Refusal::NoLeader);
                 let leader = leader.parse().ok().filter(|_| !stale);
                 self.known.lock(|known| {
                     let turn = known.turns.entry(shard).or_default();
@@ -262,13 +267,17 @@ impl Endpoints {
                     // A node of another shard may not know the way.
                     turn.next += usize::from(stale && shard.is_some());
                 });
-                return Attempt::Answered(answer);
+                // A shard ends a call at a key of another shard.
+                if answers.len() < batch.len() {
+                    self.ask_for_map(options.deadline.min(time::now() + MAP_TIME));
+                }
+                return Ok(answers);
             }
             Err(ExecuteError::BadReply(reason)) => Attempt::Lost(reason),
             Err(ExecuteError::Call(error)) => classify(error),
         };
         self.pass_over(shard, node);
-        attempt
+        Err(failure)
     }
 
     /// Asks the best node of the given cluster or shard. If it does not answer, another one is

@@ -6,6 +6,9 @@
 //! answers a repetition with the first outcome. If the clerk does not learn the outcome before the
 //! deadline, it returns [`ClerkError::OutcomeUnknown`], never success and never failure.
 //!
+//! Operations that are ready on one worker at the same time share a call. Many fibers with one
+//! clerk are therefore much faster than a clerk for each fiber.
+//!
 //! Reads go to the known node that answers them soonest. They are linearizable at every node.
 //!
 //! In a cluster with shards, the addresses of any shard are enough. A write or a transaction must
@@ -37,6 +40,7 @@ mod nearest;
 mod runtime;
 
 mod sessions;
+mod sharing;
 
 mod stream;
 
@@ -79,8 +83,9 @@ pub use transactions::{Lifetime, Operation, Transaction, TransactionOutcome};
 pub use watch::Watch;
 pub use watch_error::WatchError;
 
-use endpoints::{Attempt, Endpoints};
+use endpoints::Endpoints;
 use sessions::Sessions;
+use sharing::Attempt;
 
 /// Settings of a clerk.
 #[derive(Clone, Copy, Debug)]
@@ -93,7 +98,7 @@ pub struct ClerkConfig {
     pub backoff: Duration,
     /// Longest pause between attempts.
     pub max_backoff: Duration,
-    /// Sessions kept for later writes: as many as writes usually run at a time.
+    /// Sessions kept for later writes: at least as many as writes run at a time.
     pub max_idle_sessions: usize,
 }
 
@@ -104,7 +109,7 @@ impl Default for ClerkConfig {
             attempt_timeout: Duration::from_secs(1),
             backoff: Duration::from_millis(5),
             max_backoff: Duration::from_millis(200),
-            max_idle_sessions: 1024,
+            max_idle_sessions: 64 << 10,
         }
     }
 }
@@ -310,11 +315,11 @@ impl Clerk {
     /// # Errors
     /// [`ClerkError::NotAppended`] when the deadline passed, [`ClerkError::Invalid`].
     pub fn read(&self, read: Read) -> Result<ReadOutcome, ClerkError> {
-        let batch = [Request::Read(read)];
+        let request = Request::Read(read);
         let timeout = self.shared.config.attempt_timeout;
         let mut attempts = self.attempts();
         loop {
-            match self.shared.endpoints.read(&batch, timeout, attempts.deadline, self.read_mode) {
+            match self.shared.endpoints.read(&request, timeout, attempts.deadline, self.read_mode) {
                 Attempt::Answered(Ok(Response::Read(outcome))) => return Ok(outcome),
                 Attempt::Answered(Ok(other)) => return Err(unexpected(&other)),
                 Attempt::Answered(Err(error)) if !error.is_transient() => {
@@ -371,8 +376,8 @@ impl Clerk {
         attempts.deadline.min(time::now() + self.shared.config.attempt_timeout)
     }
 
-    fn attempt(&self, shard: Option<ShardId>, batch: &[Request], attempts: &mut Attempts) -> Attempt {
-        let execute = |deadline| self.shared.endpoints.execute(shard, batch, deadline, self.read_mode);
+    fn attempt(&self, shard: Option<ShardId>, request: &Request, attempts: &mut Attempts) -> Attempt {
+        let execute = |deadline| self.shared.endpoints.execute(shard, request, deadline, self.read_mode);
         match &mut attempts.extension {
             Some(extension) => extension.attempt(execute),
             None => execute(self.attempt_deadline(attempts)),

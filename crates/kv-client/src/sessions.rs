@@ -30,6 +30,12 @@ impl Sessions {
         self.idle.lock(|idle| idle.get_mut(&shard)?.pop())
     }
 
+    /// Drops the idle sessions of a shard that has lost a session. It loses the least recently used
+    /// ones first, and [`Sessions::take`] returns the most recently used one.
+    pub(super) fn forget_idle(&self, shard: ShardId) {
+        drop(self.idle.lock(|idle| idle.remove(&shard)));
+    }
+
     /// Makes a session with a unique id. It is not registered yet.
     pub(super) fn make(&self) -> Session {
         let number = self.made.fetch_add(1, Ordering::Relaxed);

@@ -10,9 +10,9 @@ use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Server, ServerHandle, Status};
 use fiber_runtime::sim::Host;
 use fiber_runtime::sync::Mutex;
-use fiber_runtime::{Runtime, time};
+use fiber_runtime::{JoinHandle, Runtime, time};
 use kv_protocol::command::{
-    CommandError, Error, Refusal, Reply, Request, Response, decode_requests, encode_answers,
+    Command, CommandError, Error, Refusal, Reply, Request, Response, Write, decode_requests, encode_answers,
 };
 use kv_protocol::wire::proto::{
     ChangeMemberRequest, ExecuteRequest, ExecuteResponse, Kv, KvMembers, KvMembersServer, KvServer, KvStream,
@@ -35,6 +35,12 @@ enum Fault {
     Refuse(Refusal),
     /// All sessions are gone before it is executed.
     Forget,
+    /// Only its first request is started.
+    Stop,
+    /// It is refused as a whole, as for a user without the rights for one request.
+    Deny,
+    /// Its reply comes after a second.
+    Delay,
 }
 
 /// A cluster of one, without a log.
@@ -49,15 +55,18 @@ struct State {
 
     faults: VecDeque<Fault>,
     writes: Vec<Request>,
+    /// The number of requests in each call.
+    calls: Vec<usize>,
 }
 
 struct Service(Arc<Fake>);
 
 impl Kv for Service {
     fn execute(&self, _cx: &CallContext, request: ExecuteRequest) -> Result<ExecuteResponse, Status> {
-        let batch = decode_requests(request.batch).unwrap();
-        let mut state = self.0.state.lock();
-        let state = &mut *state;
+        let mut batch = decode_requests(request.batch).unwrap();
+        let mut guard = self.0.state.lock();
+        let state = &mut *guard;
+        state.calls.push(batch.len());
         let fault = state.faults.pop_front();
         let mut answers = Vec::new();
         match fault {
@@ -70,7 +79,9 @@ impl Kv for Service {
                 });
             }
             Some(Fault::Forget) => state.machine = KvMachine::new(),
-            Some(Fault::LoseReply) | None => {}
+            Some(Fault::Stop) => batch.truncate(1),
+            Some(Fault::Deny) => return Err(Status::invalid_argument("denied")),
+            Some(Fault::LoseReply | Fault::Delay) | None => {}
         }
         for request in batch {
             match &request {
@@ -83,6 +94,10 @@ impl Kv for Service {
                     answers.push(Ok(Response::Read(state.machine.store().read(read))));
                 }
             }
+        }
+        drop(guard);
+        if let Some(Fault::Delay) = fault {
+            time::sleep(Duration::from_secs(1));
         }
         if let Some(Fault::LoseReply) = fault {
             return Err(Status::application("lost"));
@@ -107,8 +122,12 @@ impl KvStream for Service {
 }
 
 fn serve(faults: &[Fault], leader: Option<SocketAddr>) -> (Arc<Fake>, ServerHandle) {
-    let state =
-        State { machine: KvMachine::new(), faults: faults.iter().copied().collect(), writes: Vec::new() };
+    let state = State {
+        machine: KvMachine::new(),
+        faults: faults.iter().copied().collect(),
+        writes: Vec::new(),
+        calls: Vec::new(),
+    };
     let leader = leader.map(|leader| leader.to_string()).unwrap_or_default();
     let fake = Arc::new(Fake { state: Mutex::new(state), leader });
     let service = || Service(Arc::clone(&fake));
@@ -332,6 +351,74 @@ fn writes_of_many_fibers_use_sessions_of_their_own() {
         }
         assert_eq!(clerk.get("n"), Ok(Some(Bytes::from("200"))));
         assert!(fake.state.lock().machine.summary().sessions <= 20);
+    });
+}
+
+/// Has `count` fibers of this worker each increment one key, and returns the sorted results.
+fn increment_at_once(clerk: &Clerk, count: usize) -> Vec<i64> {
+    let fibers = Vec::from_iter((0..count).map(|_| start_increment(clerk, "n".to_owned())));
+    let mut sums = Vec::from_iter(fibers.into_iter().map(|fiber| fiber.join().unwrap()));
+    sums.sort_unstable();
+    sums
+}
+
+fn start_increment(clerk: &Clerk, key: String) -> JoinHandle<i64> {
+    let clerk = clerk.clone();
+    fiber_runtime::spawn_local(move || clerk.increment(key, 1).unwrap())
+}
+
+/// Runs `test` on one worker, with a clerk that has `sessions` idle sessions.
+fn with_sessions(sessions: usize, test: impl FnOnce(&Clerk, &Fake) + Send + 'static) {
+    in_simulation(move || {
+        let (fake, server) = serve(&[], None);
+        let clerk = Clerk::new(vec![server.local_addr()], config(5_000)).unwrap();
+        increment_at_once(&clerk, sessions);
+        clerk.delete(vec!["n".into()]).unwrap();
+        assert_eq!(fake.state.lock().machine.summary().sessions, sessions as u64);
+        fake.state.lock().calls.clear();
+        test(&clerk, &fake);
+    });
+}
+
+#[test]
+fn concurrent_writes_share_calls_and_are_applied_once_through_each_fault() {
+    let refusal = Fault::Refuse(Refusal::NoLeader);
+    for fault in [Fault::Delay, Fault::LoseReply, Fault::LoseCall, refusal, Fault::Stop, Fault::Deny] {
+        with_sessions(600, move |clerk, fake| {
+            fake.state.lock().faults.extend([fault; 2]);
+            assert_eq!(increment_at_once(clerk, 600), Vec::from_iter(1..=600), "{fault:?}");
+            let calls = fake.state.lock().calls.clone();
+            assert!(calls[0] > 1 && calls.iter().all(|requests| *requests <= 256), "{fault:?}: {calls:?}");
+        });
+    }
+}
+
+#[test]
+fn writes_outlive_the_fiber_that_sends_their_call() {
+    with_sessions(10, |clerk, fake| {
+        fake.state.lock().faults.extend([Fault::Delay; 10]);
+        fake.state.lock().writes.clear();
+        let mut fibers = Vec::from_iter((0..10).map(|key| start_increment(clerk, key.to_string())));
+        time::sleep(Duration::from_millis(500));
+        let state = fake.state.lock();
+        let first_shared = state.calls.iter().position(|requests| *requests > 1).unwrap();
+        let Request::Write(Command { write: Write::Increment { key, .. }, .. }) = &state.writes[first_shared]
+        else {
+            unreachable!()
+        };
+        fibers.remove(str::from_utf8(key).unwrap().parse().unwrap()).fiber().cancel();
+        drop(state);
+        assert!(fibers.into_iter().all(|fiber| fiber.join().unwrap() == 1));
+        assert!(fake.state.lock().writes.len() > 10, "no write is sent again");
+    });
+}
+
+#[test]
+fn a_write_does_not_try_each_of_many_evicted_sessions() {
+    with_sessions(600, |clerk, fake| {
+        fake.state.lock().faults.push_back(Fault::Forget);
+        assert_eq!(clerk.increment("n", 1), Ok(1));
+        assert_eq!(fake.state.lock().calls, [1, 1, 1], "a refusal, a session and the write");
     });
 }
 

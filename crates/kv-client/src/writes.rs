@@ -12,7 +12,7 @@ use kv_protocol::command::{Command, CommandError, Error, Outcome, Request, Respo
 use kv_protocol::slots::{FIRST_SHARD, Redirect, ShardId, slot};
 use kv_protocol::table::{CROSS_SLOT, Route};
 
-use super::endpoints::Attempt;
+use super::sharing::Attempt;
 use super::{Attempts, Clerk, ClerkError, unexpected};
 
 /// Most slots whose keys one [`Write::Delete`] removes at a time.
@@ -75,7 +75,10 @@ impl Clerk {
             match result {
                 // The table has lost this session, and no attempt of this write can have been
                 // applied.
-                Ok(Outcome::Failed(error @ CommandError::UnknownSession)) => attempts.note(error.to_string()),
+                Ok(Outcome::Failed(error @ CommandError::UnknownSession)) => {
+                    sessions.forget_idle(shard);
+                    attempts.note(error.to_string());
+                }
                 Ok(Outcome::Failed(error)) => return Err(error.into()),
                 Ok(outcome) => return Ok(outcome),
                 Err(Miss::Failed(error)) => return Err(error),
@@ -121,7 +124,7 @@ impl Clerk {
         let mut uncertain = false;
         loop {
             let named = (shard != FIRST_SHARD || endpoints.has_shards()).then_some(shard);
-            let attempt = self.attempt(named, std::slice::from_ref(request), attempts);
+            let attempt = self.attempt(named, request, attempts);
             let is_answered = matches!(attempt, Attempt::Answered(_));
             let is_unknown =
                 matches!(attempt, Attempt::Lost(_) | Attempt::Answered(Err(Error::OutcomeUnknown { .. })));

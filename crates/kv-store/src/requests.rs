@@ -4,10 +4,11 @@ use bytes::Bytes;
 use kv_protocol::command::effect::{Effect, Remembered};
 use kv_protocol::command::program::encode_replies;
 use kv_protocol::command::{
-    Call, Command, CommandError, Condition, Error, Outcome, Program, Read, ReadOutcome, Reply, Request,
-    Response, Session, Write,
+    Call, Command, CommandError, Condition, Error, Outcome, Read, ReadOutcome, Reply, Request, Response,
+    Session, Write,
 };
 use kv_protocol::slots::FIRST_SHARD;
+use smallvec::SmallVec;
 
 use crate::keyspace::WriteBatch;
 use crate::keyspace::sessions::{self, Admission};
@@ -38,7 +39,7 @@ pub fn execute(write_batch: &mut WriteBatch<'_>, request: &Request) -> Result<Re
     let Command { session, write: change } = match request {
         Request::Read(_) if write_batch.ownership().is_some() => return Err(NOT_ROUTED),
         Request::Read(question) => {
-            let answer = read(question, |call| run(write_batch, call));
+            let answer = read(question, |call| run(write_batch, &redis::borrow(&call.words)));
             return answer.map(Response::Read).map_err(|error| Error::from_reply(&error));
         }
         Request::Write(command) => command,
@@ -120,20 +121,21 @@ fn command<'a>(name: &'static str, arguments: impl IntoIterator<Item = &'a Bytes
     }
 }
 
-fn run(write_batch: &mut WriteBatch<'_>, call: Call) -> Result<Reply, String> {
-    match redis::run(write_batch, &Program::Single(call)) {
+/// Executes a command in the first database.
+fn run(write_batch: &mut WriteBatch<'_>, words: &[&[u8]]) -> Result<Reply, String> {
+    match redis::run_words(write_batch, 0, words) {
         Reply::Error(error) => Err(error.into_owned()),
         reply => Ok(reply),
     }
 }
 
-/// Executes a command in the first database.
 fn call<'a>(
     write_batch: &mut WriteBatch<'_>,
     name: &'static str,
     arguments: impl IntoIterator<Item = &'a Bytes>,
 ) -> Result<Reply, String> {
-    run(write_batch, command(name, arguments))
+    let arguments = arguments.into_iter().map(|argument| &argument[..]);
+    run(write_batch, &SmallVec::<_, 4>::from_iter([name.as_bytes()].into_iter().chain(arguments)))
 }
 
 fn value(reply: Reply) -> Option<Bytes> {

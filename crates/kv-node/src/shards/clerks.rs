@@ -7,6 +7,9 @@
 //!   a write without one        in the shard that owns its slot
 //! ```
 //!
+//! The first requests of a batch are executed together, as far as none would make the others wait
+//! for a frozen slot or another shard. The clerk sends the rest again apart.
+//!
 //! A session records `Redirect` as an outcome. A late copy of the request could otherwise be
 //! executed after the slot has returned. A removed shard must run until its clerks have gone.
 
@@ -21,7 +24,7 @@ use kv_protocol::command::{
     Call, Command, Error, Outcome, Program, Read, ReadOutcome, Refusal, Reply, Request, Response, ScanPage,
     Write, decode_answers, encode_requests,
 };
-use kv_protocol::slots::{FIRST_SHARD, Redirect, Routes, ShardId, Slots};
+use kv_protocol::slots::{FIRST_SHARD, Redirect, Routes, ShardId, Slots, slot};
 use kv_protocol::wire::proto::{self, ExecuteRequest, KvShardsClient};
 use kv_store::redis::Route;
 use kv_store::requests;
@@ -66,9 +69,15 @@ impl ClerkRouter {
         options: RequestOptions,
     ) -> Vec<Answer<Request>> {
         let Some((first, rest)) = batch.split_first() else { return Vec::new() };
+        if !rest.is_empty() {
+            tracing::debug!(target: "kvserver::shards::clerks", "a call has several requests");
+        }
         let mut backoff = Backoff::new(options);
         let answer = loop {
             if let Some(routes) = self.group.store.routes() {
+                if let Some(answers) = self.route_shared(batch, &routes, sessions, options) {
+                    return answers;
+                }
                 break first
                     .check(&self.config.settings.limits())
                     .and_then(|()| self.route_request(first, &routes, sessions, options));
@@ -94,6 +103,43 @@ impl ClerkRouter {
         [answer].into_iter().chain(skipped).collect()
     }
 
+    /// Executes the first requests of a shared call: writes with sessions, or reads of one key each
+    /// that this shard serves. Returns `None` if the first request is to be executed alone.
+    fn route_shared(
+        &self,
+        batch: &[Request],
+        routes: &Routes,
+        sessions: ShardId,
+        options: RequestOptions,
+    ) -> Option<Vec<Answer<Request>>> {
+        if batch.len() == 1 {
+            return None;
+        }
+        if batch.iter().all(|it| matches!(it, Request::Write(Command { session: Some(_), .. }))) {
+            let mut answers = self.execute_in(sessions, routes, batch, options);
+            answers.pop_if(|last| is_frozen(last));
+            if answers.is_empty() {
+                answers.push(Err(Error::refused(Refusal::Skipped)));
+            }
+            return Some(answers);
+        }
+        let limits = self.config.settings.limits();
+        let reads = Vec::from_iter(batch.iter().map_while(|request| match request {
+            Request::Read(read @ (Read::Get { key } | Read::Length { key })) => {
+                (routes.own.serves(slot(key)) && request.check(&limits).is_ok()).then_some(read)
+            }
+            _ => None,
+        }));
+        if reads.is_empty() {
+            return None;
+        }
+        // `Err` returns the command of a read in place of its reply.
+        let programs = reads.iter().filter_map(|read| requests::read(read, Err).err()).map(Program::Single);
+        let replies = self.shards.run(&Vec::from_iter(programs), &options, Port::Plain);
+        let answer = |(read, reply)| requests::read(read, |_| checked(reply)).map(Response::Read);
+        Some(reads.into_iter().zip(replies).map(answer).collect())
+    }
+
     fn route_request(
         &self,
         request: &Request,
@@ -101,10 +147,7 @@ impl ClerkRouter {
         sessions: ShardId,
         options: RequestOptions,
     ) -> Answer<Request> {
-        let run = |call| match self.shards.run(&[Program::Single(call)], &options, Port::Plain).remove(0)? {
-            Reply::Error(error) => Err(Error::from_reply(&error)),
-            reply => Ok(reply),
-        };
+        let run = |call| checked(self.shards.run(&[Program::Single(call)], &options, Port::Plain).remove(0));
         match (request, Route::of_request(request)) {
             (Request::Read(Read::Scan { limit, .. }), _) => {
                 self.page_of_all(request, *limit, options).map(ReadOutcome::Page).map(Response::Read)
@@ -140,18 +183,28 @@ impl ClerkRouter {
         let mut backoff = Backoff::new(options);
         loop {
             let routes = self.group.store.routes().ok_or(Error::refused(Refusal::Starting))?;
-            let answer = if shard == routes.own.shard {
-                self.dispatcher.execute_first(batch, options).remove(0)
-            } else if routes.map.shards.contains_key(&shard) {
-                self.dispatcher.execute_in(shard, batch, options).remove(0)
-            } else {
-                // It has left, or this node has an old map. The clerk asks for a newer one.
-                Err(Error::refused(Refusal::LeaderUnreachable))
-            };
-            if Redirect::of(&answer).is_none_or(|it| it.owner.is_some()) {
+            let answer = self.execute_in(shard, &routes, batch, options).remove(0);
+            if !is_frozen(&answer) {
                 return answer;
             }
             backoff.pause()?;
+        }
+    }
+
+    fn execute_in(
+        &self,
+        shard: ShardId,
+        routes: &Routes,
+        batch: &[Request],
+        options: RequestOptions,
+    ) -> Vec<Answer<Request>> {
+        if shard == routes.own.shard {
+            self.dispatcher.execute_first(batch, options)
+        } else if routes.map.shards.contains_key(&shard) {
+            self.dispatcher.execute_in(shard, batch, options)
+        } else {
+            // It has left, or this node has an old map. The clerk asks for a newer one.
+            vec![Err(Error::refused(Refusal::LeaderUnreachable))]
         }
     }
 
@@ -198,6 +251,18 @@ impl ClerkRouter {
         let page = pin.page_within(Some(&slots), after.as_ref(), prefix, *limit, *values);
         Ok((slots, page))
     }
+}
+
+/// Turns an error reply into the error of a request.
+fn checked(answer: Answer<Program>) -> Answer<Program> {
+    match answer? {
+        Reply::Error(error) => Err(Error::from_reply(&error)),
+        reply => Ok(reply),
+    }
+}
+
+fn is_frozen(answer: &Answer<Request>) -> bool {
+    Redirect::of(answer).is_some_and(|it| it.owner.is_none())
 }
 
 /// Joins the pages of the shards. The result ends where the first of those ends that has more keys.

@@ -38,13 +38,12 @@ use super::horizon::{Horizon, Pins, Reach};
 use super::page::Held;
 use super::removals::Removals;
 use super::reserved::{RESERVED, RESERVED_DATABASE};
-use super::sessions::SessionRecord;
+use super::sessions::Records;
 use super::shared_changes::SharedChanges;
 use super::summary::Summary;
 use super::table::Pages;
 use super::times::Times;
 use super::usage::Tick;
-use super::versions::Versions;
 use crate::per_thread::PerThread;
 
 pub use kv_values::value::Value;
@@ -56,7 +55,7 @@ pub use kv_values::value::Value;
 #[derive(Debug)]
 pub(crate) struct Contents {
     databases: Box<[Database]>,
-    pub(crate) sessions: Versions<SessionRecord>,
+    pub(crate) sessions: Records,
     pub(crate) times: Times,
     pub(crate) removals: Removals,
     pub(crate) departed: Departed,
@@ -110,7 +109,7 @@ impl Contents {
     pub(crate) fn new() -> Contents {
         Contents {
             databases: (0..DATABASES).map(Database::new).collect(),
-            sessions: Versions::new(),
+            sessions: Records::default(),
             times: Times::default(),
             removals: Removals::new(),
             departed: Departed::new(),

@@ -79,7 +79,6 @@ pub(crate) mod removals;
 pub mod sessions;
 pub(crate) mod shared_changes;
 pub(crate) mod summary;
-mod versions;
 
 // Its readers.
 pub(crate) mod pin;

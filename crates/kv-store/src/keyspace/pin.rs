@@ -14,7 +14,6 @@ use super::contents::Contents;
 use super::horizon::Reach;
 use super::item::Item;
 use super::page::HeldValue;
-use super::sessions::SessionRecord;
 use super::summary::Summary;
 use crate::per_thread;
 
@@ -225,17 +224,6 @@ impl Pin {
         visit: impl FnMut(&[u8], u64, HeldValue<'_>),
     ) -> Option<u64> {
         self.contents.database(database).visit_from(from, self.revision, |visited| visited >= count, visit)
-    }
-
-    /// Sessions after `after` at this revision, until `count` of them are gathered.
-    pub(crate) fn sessions_after(&self, after: Option<u128>, count: usize) -> Vec<(u128, SessionRecord)> {
-        let mut found = Vec::new();
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.contents.sessions.visit(from, self.revision, |client_id, _, record| {
-            found.push((client_id, record.clone()));
-            found.len() < count
-        });
-        found
     }
 }
 

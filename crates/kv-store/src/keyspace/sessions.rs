@@ -5,14 +5,18 @@
 //! in log entries: every replica evicts the same one. A client whose session is gone gets an error
 //! and its command is not applied, because it is not known any more whether an earlier copy of it
 //! was.
+//!
+//! The table has only the newest record of each session. The executor may read it beyond its pinned
+//! revision, because it looks at its pending entries first. A snapshot takes a copy.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
 
+use fiber_runtime::sync::Spin;
 use kv_protocol::command::codec::put_varint;
 use kv_protocol::command::{CommandError, Outcome, Session, Write};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::versions::Versions;
+use crate::hash::HashMap;
 
 /// Most sessions; at the limit the one used longest ago is evicted. Part of the state machine:
 /// equal on every node.
@@ -21,6 +25,9 @@ pub const MAX_SESSIONS: usize = 64 << 10;
 /// Most bytes of values that remembered outcomes carry; beyond it sessions are evicted as at
 /// [`MAX_SESSIONS`]. Part of the state machine: equal on every node.
 pub const MAX_SESSION_BYTES: usize = 64 << 20;
+
+/// The memory that is kept for the binary form of a record.
+const KEPT_BYTES: usize = 1024;
 
 /// What is remembered of a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,14 +41,16 @@ pub struct SessionRecord {
 }
 
 impl SessionRecord {
-    /// The record's share of the state hash.
-    pub(crate) fn hash(&self, client_id: u128) -> u64 {
-        let mut bytes = Vec::with_capacity(48);
+    /// The record's share of the state hash. `bytes` is memory for its binary form.
+    fn hash(&self, client_id: u128, bytes: &mut Vec<u8>) -> u64 {
         bytes.extend_from_slice(&client_id.to_be_bytes());
-        put_varint(&mut bytes, self.sequence);
-        put_varint(&mut bytes, self.used);
-        self.outcome.put(&mut bytes);
-        xxh3_64_with_seed(&bytes, xxh3_64(b"session"))
+        put_varint(bytes, self.sequence);
+        put_varint(bytes, self.used);
+        self.outcome.put(bytes);
+        let hash = xxh3_64_with_seed(bytes, xxh3_64(b"session"));
+        bytes.clear();
+        bytes.shrink_to(KEPT_BYTES);
+        hash
     }
 }
 
@@ -69,84 +78,120 @@ pub fn admit(record: Option<SessionRecord>, session: Session, write: &Write) -> 
     }
 }
 
-/// The writer's side of the table; the records live in `Contents::sessions`, where snapshots read
-/// them.
+/// The record of each session, with its share of the state hash.
+#[derive(Debug, Default)]
+pub(crate) struct Records(Spin<HashMap<u128, (SessionRecord, u64)>>);
+
+/// The writer's side of the table.
 #[derive(Debug, Default)]
 pub(crate) struct SessionTable {
-    /// Clients by the index of the entry that used them last.
-    by_use: BTreeMap<u64, u128>,
+    len: usize,
     /// Bytes of values in remembered outcomes.
     bytes: usize,
     /// Sum of the records' hashes.
     hash: u64,
+    /// The last use and the client of each session at some earlier time, the oldest use last. A
+    /// session that was used since is newer than all others here, and is skipped. So a write does
+    /// not maintain the order.
+    candidates: Vec<(u64, u128)>,
+    /// Memory for the binary form of a record.
+    encoded: Vec<u8>,
 }
 
-/// A version of a session that a newer one has replaced.
-pub(crate) struct Superseded {
-    pub(crate) client_id: u128,
-    pub(crate) revision: u64,
+impl Records {
+    pub(crate) fn get(&self, client_id: u128) -> Option<SessionRecord> {
+        self.0.lock(|records| records.get(&client_id).map(|(record, _)| record.clone()))
+    }
+
+    /// Returns a copy of all records, in no order.
+    pub(crate) fn all(&self) -> Vec<(u128, SessionRecord)> {
+        self.0.lock(|records| records.iter().map(|(id, (record, _))| (*id, record.clone())).collect())
+    }
 }
 
 impl SessionTable {
     pub(crate) fn len(&self) -> usize {
-        self.by_use.len()
+        self.len
     }
 
     pub(crate) fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// Notes what the write of entry `index` gave, and evicts what no longer fits. `superseded` is
-    /// notified of every version that is not current any more.
-    pub(crate) fn remember(
-        &mut self,
-        records: &Versions<SessionRecord>,
-        session: Session,
-        index: u64,
-        outcome: Outcome,
-        superseded: &mut impl FnMut(Superseded),
-    ) {
-        let client_id = session.client_id;
-        if let Some((revision, Some(record))) = records.newest(client_id, u64::MAX) {
-            self.forget(client_id, &record);
-            superseded(Superseded { client_id, revision });
-        }
+    /// Notes what the write of entry `index` gave, and evicts what no longer fits.
+    pub(crate) fn remember(&mut self, records: &Records, session: Session, index: u64, outcome: Outcome) {
         let record = SessionRecord { sequence: session.sequence, used: index, outcome };
-        let is_first = self.restore(client_id, &record);
-        assert!(is_first, "entry {index} uses one session");
-        records.insert(client_id, index, Some(record));
-
-        while self.by_use.len() > MAX_SESSIONS || self.bytes > MAX_SESSION_BYTES {
-            let (used, oldest) =
-                self.by_use.first_key_value().expect("a table beyond its bounds is not empty");
-            if *used == index {
-                break;
-            }
-            let used = *used;
-            let oldest = *oldest;
-            let (revision, record) =
-                records.newest(oldest, u64::MAX).expect("every client in the order of use has a record");
-            let record = record.expect("a client in the order of use is not evicted yet");
-            assert_eq!(record.used, used, "the order of use and the record of client {oldest:x} disagree");
-            self.forget(oldest, &record);
-            superseded(Superseded { client_id: oldest, revision });
-            records.insert(oldest, index, None);
-            superseded(Superseded { client_id: oldest, revision: index });
+        self.insert(records, session.client_id, record);
+        // The newest session stays, whatever its size is.
+        while self.len > MAX_SESSIONS || (self.bytes > MAX_SESSION_BYTES && self.len > 1) {
+            self.evict_oldest(records);
         }
     }
 
-    /// Takes a record into the counts. False if its entry already used another session: an entry
-    /// uses one.
-    pub(crate) fn restore(&mut self, client_id: u128, record: &SessionRecord) -> bool {
+    /// Adds a record, in place of an earlier one of its session.
+    pub(crate) fn insert(&mut self, records: &Records, client_id: u128, record: SessionRecord) {
+        let hash = record.hash(client_id, &mut self.encoded);
+        self.len += 1;
         self.bytes += record.outcome.payload_bytes();
-        self.hash = self.hash.wrapping_add(record.hash(client_id));
-        self.by_use.insert(record.used, client_id).is_none()
+        self.hash = self.hash.wrapping_add(hash);
+        if let Some(former) = records.0.lock(|records| records.insert(client_id, (record, hash))) {
+            self.discount(&former);
+        }
     }
 
-    fn forget(&mut self, client_id: u128, record: &SessionRecord) {
-        let removed = self.by_use.remove(&record.used);
-        assert_eq!(removed, Some(client_id), "entry {} has used another session", record.used);
+    #[cold]
+    fn evict_oldest(&mut self, Records(records): &Records) {
+        while let Some((used, client_id)) = self.candidates.pop() {
+            let evicted = records.lock(|records| {
+                let is_unused = records.get(&client_id)?.0.used == used;
+                if is_unused { records.remove(&client_id) } else { None }
+            });
+            if let Some(evicted) = evicted {
+                return self.discount(&evicted);
+            }
+        }
+        // The caller's next attempt finds the oldest one.
+        self.candidates =
+            records.lock(|all| all.iter().map(|(id, (record, _))| (record.used, *id)).collect());
+        self.candidates.sort_unstable_by_key(|(used, _)| Reverse(*used));
+    }
+
+    fn discount(&mut self, (record, hash): &(SessionRecord, u64)) {
+        self.len -= 1;
         self.bytes -= record.outcome.payload_bytes();
-        self.hash = self.hash.wrapping_sub(record.hash(client_id));
+        self.hash = self.hash.wrapping_sub(*hash);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use fiber_runtime::sim::SplitMix64;
+
+    use super::*;
+
+    /// The table is full three times over, so its candidates are renewed while sessions are used.
+    #[test]
+    fn each_eviction_takes_the_least_recently_used_session() {
+        let mut random = SplitMix64::new(7);
+        let records = Records::default();
+        let mut table = SessionTable::default();
+        let mut by_use = BTreeMap::new();
+        for index in 1..5 * MAX_SESSIONS as u64 {
+            let client_id = u128::from(random.below(3 * MAX_SESSIONS as u64));
+            if let Some(former) = records.get(client_id) {
+                assert_eq!(by_use.remove(&former.used), Some(client_id));
+            }
+            by_use.insert(index, client_id);
+            table.remember(&records, Session { client_id, sequence: index }, index, Outcome::Count(index));
+            if by_use.len() > MAX_SESSIONS {
+                let (_, oldest) = by_use.pop_first().unwrap();
+                assert_eq!(records.get(oldest), None, "at entry {index}");
+            }
+            assert_eq!(table.len(), by_use.len());
+        }
+        let hashes = records.all().into_iter().map(|(id, record)| record.hash(id, &mut Vec::new()));
+        assert_eq!(table.hash(), hashes.fold(0, u64::wrapping_add));
     }
 }

@@ -6,7 +6,6 @@ use kv_values::value::Pace;
 use smallvec::SmallVec;
 
 use super::KvMachine;
-use super::garbage::Version;
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::change_set::{Changed, EntryChanges, Note};
 use crate::keyspace::database::MAX_PREFETCHED_KEYS;
@@ -245,8 +244,6 @@ impl KvMachine {
     }
 
     pub(super) fn remember(&mut self, index: u64, session: Session, outcome: Outcome) {
-        self.sessions.remember(&self.contents.sessions, session, index, outcome, &mut |old| {
-            self.garbage.push(index, Version::Session(old.client_id, old.revision));
-        });
+        self.sessions.remember(&self.contents.sessions, session, index, outcome);
     }
 }

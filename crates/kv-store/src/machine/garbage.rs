@@ -23,7 +23,6 @@ const TURN_VERSIONS: usize = 4096;
 #[derive(Debug)]
 pub(super) enum Version {
     Tombstone(Tombstone),
-    Session(u128, u64),
     Time(u64),
 }
 
@@ -106,7 +105,7 @@ impl Garbage {
         let due = self.versions.iter().take(PREFETCH_KEYS).take_while(|(at, _)| *at <= horizon.brief);
         let tombstones = due.filter_map(|(_, version)| match version {
             Version::Tombstone(tombstone) => Some(tombstone),
-            Version::Session(..) | Version::Time(_) => None,
+            Version::Time(_) => None,
         });
         if let Some(first) = tombstones.clone().next() {
             contents.database(first.database).prefetch_hashes(tombstones.map(|it| it.hash));
@@ -121,9 +120,7 @@ impl Garbage {
         version: Version,
     ) {
         match version {
-            _ if is_held(contents, horizon, &version, superseded_at) => {
-                self.held.push_back((superseded_at, version))
-            }
+            _ if is_held(horizon, &version, superseded_at) => self.held.push_back((superseded_at, version)),
             Version::Tombstone(Tombstone { database, ref key, hash, revision }) => {
                 let is_done =
                     contents.database(database).remove_tombstone(HashedKey { bytes: key, hash }, revision);
@@ -133,21 +130,16 @@ impl Garbage {
                 }
             }
             Version::Time(revision) => contents.times.remove(revision),
-            Version::Session(client_id, revision) => contents.sessions.remove(client_id, revision),
         }
     }
 }
 
 /// Whether a version must stay for a long pin.
-fn is_held(contents: &Contents, horizon: &Horizon, version: &Version, superseded_at: u64) -> bool {
+fn is_held(horizon: &Horizon, version: &Version, superseded_at: u64) -> bool {
     match *version {
         // Its database keeps it for as long as it leads to a value.
         Version::Tombstone(..) => false,
-        // The mark of an evicted session hides the versions before it.
-        Version::Session(client_id, revision) if revision == superseded_at => {
-            contents.sessions.newest(client_id, revision - 1).is_some()
-        }
-        Version::Time(revision) | Version::Session(_, revision) => horizon.sees(revision, superseded_at),
+        Version::Time(revision) => horizon.sees(revision, superseded_at),
     }
 }
 

@@ -248,13 +248,15 @@ impl KvMachine {
         self.store.clone()
     }
 
-    /// The state as it is now, in constant time; it can be written out while entries are applied.
+    /// Returns the present state, which can be written out while entries are applied. It copies
+    /// the sessions, and no key.
     pub fn frozen(&self) -> Frozen {
         assert!(self.unstored.is_empty(), "entries after {} are not stored", self.index);
         Frozen::new(
             Pin::at(&self.contents, self.index),
             self.summary(),
             self.contents.removals.all(),
+            self.contents.sessions.all(),
             self.has_effects,
         )
     }

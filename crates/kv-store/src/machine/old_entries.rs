@@ -39,7 +39,7 @@ impl KvMachine {
         value_bytes: usize,
     ) -> Outcome {
         let Some(session) = session else { return self.change(index, write, value_bytes) };
-        match sessions::admit(self.contents.sessions.get(session.client_id, u64::MAX), session, &write) {
+        match sessions::admit(self.contents.sessions.get(session.client_id), session, &write) {
             Admission::Answered(outcome) => outcome,
             Admission::New => {
                 let outcome = self.change(index, write, value_bytes);

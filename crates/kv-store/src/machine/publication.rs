@@ -148,7 +148,7 @@ impl KvMachine {
             live_bytes: databases.iter().map(|counts| counts.bytes).sum(),
             sessions: self.sessions.len() as u64,
             state_hash: self.state_hash(),
-            versions: (versions + self.contents.sessions.len()) as u64,
+            versions: (versions + self.sessions.len()) as u64,
             databases,
             time: self.time,
             next_deadline: first.max(self.time.saturating_add(1)),

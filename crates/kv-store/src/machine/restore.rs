@@ -13,6 +13,7 @@ use raft_core::snapshot::with_crew;
 use super::KvMachine;
 use super::snapshot::parcel::{Header, PARCEL_BYTES, Parcel, Unpacked};
 use super::snapshot::{self, SnapshotError};
+use crate::hash::HashSet;
 
 /// The thread that reads cannot feed more.
 const MAX_THREADS: usize = 16;
@@ -26,6 +27,8 @@ struct Restore {
     /// Only for the formats whose keys ascend.
     last_key: Option<(u8, Vec<u8>)>,
     last_client: Option<u128>,
+    /// The entries that have used the sessions so far.
+    session_uses: HashSet<u64>,
     trailer: Option<[u64; 4]>,
     /// See [`Unpacked::unfinished`].
     unfinished: Option<Collection>,
@@ -71,7 +74,14 @@ impl Restore {
         if header.time > 0 {
             fresh.set_time(fresh.index, header.time);
         }
-        Restore { fresh, last_key: None, last_client: None, trailer: None, unfinished: None }
+        Restore {
+            fresh,
+            last_key: None,
+            last_client: None,
+            session_uses: HashSet::default(),
+            trailer: None,
+            unfinished: None,
+        }
     }
 
     /// Adds all blocks after the header.
@@ -131,11 +141,11 @@ impl Restore {
                 return Err("sessions are not in ascending order".to_owned());
             }
             self.last_client = Some(client_id);
-            let is_first = fresh.sessions.restore(client_id, &record);
+            let is_first = self.session_uses.insert(record.used);
             if !is_first {
                 return Err(format!("entry {} used two sessions", record.used));
             }
-            fresh.contents.sessions.insert(client_id, record.used, Some(record));
+            fresh.sessions.insert(&fresh.contents.sessions, client_id, record);
         }
         self.trailer = unpacked.trailer;
         self.unfinished = unpacked.unfinished;

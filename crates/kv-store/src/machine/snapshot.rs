@@ -38,6 +38,7 @@ use kv_values::value::Collection;
 
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::pin::Pin;
+use crate::keyspace::sessions::SessionRecord;
 use crate::keyspace::summary::Summary;
 
 /// First bytes of a snapshot, with the version of the format.
@@ -112,14 +113,21 @@ pub struct Frozen {
     summary: Summary,
     /// See [`Removals`](crate::keyspace::removals::Removals).
     removals: Vec<u64>,
+    sessions: Vec<(u128, SessionRecord)>,
     has_effects: bool,
     /// It is written only once.
     pub(super) is_last: bool,
 }
 
 impl Frozen {
-    pub(super) fn new(pin: Pin, summary: Summary, removals: Vec<u64>, has_effects: bool) -> Frozen {
-        Frozen { pin, summary, removals, has_effects, is_last: false }
+    pub(super) fn new(
+        pin: Pin,
+        summary: Summary,
+        removals: Vec<u64>,
+        sessions: Vec<(u128, SessionRecord)>,
+        has_effects: bool,
+    ) -> Frozen {
+        Frozen { pin, summary, removals, sessions, has_effects, is_last: false }
     }
 
     /// The counts at that moment.
@@ -156,14 +164,12 @@ impl Frozen {
             self.write_keys(sink, database, time > 0)?;
         }
 
-        let mut after: Option<u128> = None;
-        loop {
-            let records = self.pin.sessions_after(after, BLOCK_SESSIONS);
-            let Some((last, _)) = records.last() else { break };
-            after = Some(*last);
+        let mut sessions = Vec::from_iter(&self.sessions);
+        sessions.sort_unstable_by_key(|(client_id, _)| *client_id);
+        for records in sessions.chunks(BLOCK_SESSIONS) {
             block.clear();
             block.push(KIND_SESSIONS);
-            for (client_id, record) in &records {
+            for (client_id, record) in records {
                 block.extend_from_slice(&client_id.to_be_bytes());
                 put_varint(&mut block, record.sequence);
                 put_varint(&mut block, record.used);

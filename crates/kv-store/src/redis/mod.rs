@@ -93,6 +93,7 @@ pub use functions::NOT_FOUND as NO_LIBRARY;
 pub use keys::NO_SUCH_DATABASE;
 pub use local::{Acl, Client, Cluster, Config, HotKeys, Latency, Local, Sentinel, Slowlog};
 pub use number::parse_integer;
+pub(crate) use programs::run_words;
 pub use programs::{choose, name_of, name_of_program, run};
 pub use shards::{DATABASE_RULES, is_between_shards};
 pub(crate) use sort::first_pattern;

@@ -76,8 +76,12 @@ fn all_words(received: &Received) -> Vec<&[u8]> {
 }
 
 fn call(batch: &mut WriteBatch<'_>, Call { database, words }: &Call) -> Reply {
-    let words = borrow(words);
-    limit_reply(batch, *database, &words, |batch| execute(batch, &words))
+    run_words(batch, *database, &borrow(words))
+}
+
+/// Executes one command as a program.
+pub(crate) fn run_words(batch: &mut WriteBatch<'_>, database: u8, words: &[&[u8]]) -> Reply {
+    limit_reply(batch, database, words, |batch| execute(batch, words))
 }
 
 /// Runs a command in its database, and holds its reply if that is within the limits.

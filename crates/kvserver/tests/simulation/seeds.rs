@@ -43,6 +43,7 @@ const RARE_PATHS: &[&str] = &[
     "a forwarded write may be late, and is refused",
     "a consumer leaves",
     "a kept reply is returned again",
+    "a call has several requests",
     "a job has the batches of several clients",
     "a job has ended before the batch of a client",
     "a job waits for the job before it",

@@ -279,7 +279,7 @@ impl<'a> WriteBatch<'a> {
     /// What is remembered of a session.
     pub fn session(&self, client_id: u128) -> Option<SessionRecord> {
         let pending = self.pending().and_then(|pending| pending.session(client_id)).cloned();
-        pending.or_else(|| self.contents.sessions.get(client_id, self.revision))
+        pending.or_else(|| self.contents.sessions.get(client_id))
     }
 
     /// Whether the entry has read a key of the store. A plain `SET` does not.

@@ -100,7 +100,7 @@ impl Appends<'_> {
         });
     }
 
-    /// Sends a pipeline of `length` requests. `draw` begins each operation, and returns its request.
+    /// Sends a pipeline of `length` requests. `draw` begins an operation, and returns its text.
     fn send(&self, session: &mut Session<'_>, length: usize, draw: impl Fn(usize) -> (usize, String)) {
         let life = session.client().life.clone();
         let began = trace::now();
