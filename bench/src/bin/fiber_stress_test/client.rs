@@ -1,7 +1,9 @@
 //! One client: its loop, the expected values of its keys, and the outcomes of its operations.
 
+use std::io::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bench_kit::splitmix::SplitMix64;
 use bytes::Bytes;
@@ -11,12 +13,20 @@ use moon_bench::latency::Latencies;
 
 use super::{Arguments, Mode, Progress};
 
-/// The outcomes of operations.
+/// The number of latencies that a client keeps before it adds them to the [`Timings`].
+const KEPT_LATENCIES: usize = 32;
+
+/// The latencies of all clients. A histogram takes 250 kB, so a client has none of its own.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct Timings {
     pub(crate) puts: Latencies,
     pub(crate) gets: Latencies,
     pub(crate) appends: Latencies,
+}
+
+/// The operations that have failed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Tally {
     /// Certainly had no effect.
     pub(crate) not_sent: u64,
     /// May have had their effect.
@@ -32,9 +42,6 @@ pub(crate) struct Tally {
 
 impl Tally {
     pub(crate) fn merge(&mut self, other: &Tally) {
-        self.puts.merge(&other.puts);
-        self.gets.merge(&other.gets);
-        self.appends.merge(&other.appends);
         self.not_sent += other.not_sent;
         self.unknown += other.unknown;
         self.rejected += other.rejected;
@@ -102,13 +109,15 @@ impl Known {
 
 /// One fiber's client.
 pub(crate) struct Client {
-    number: u64,
     clerk: Clerk,
     arguments: Arc<Arguments>,
     random: SplitMix64,
     keys: Vec<Known>,
+    names: Vec<Bytes>,
     /// Number of the last write.
     last: u64,
+    /// The operations that the [`Timings`] lack.
+    latencies: Vec<(Mode, Duration)>,
     pub(crate) tally: Tally,
 }
 
@@ -116,11 +125,12 @@ impl Client {
     pub(crate) fn new(number: u64, clerk: Clerk, arguments: Arc<Arguments>) -> Client {
         let keys = (arguments.keys / arguments.fibers).max(1) as usize;
         Client {
-            number,
             clerk,
             random: SplitMix64::new(number + 1),
             keys: vec![Known::default(); keys],
+            names: (0..keys).map(|index| format!("stress:{number}:{index}").into()).collect(),
             last: 0,
+            latencies: Vec::with_capacity(KEPT_LATENCIES),
             tally: Tally::default(),
             arguments,
         }
@@ -151,7 +161,24 @@ impl Client {
             };
             let counter = if done { &progress.done } else { &progress.failed };
             counter.fetch_add(1, Ordering::Relaxed);
+            if self.latencies.len() == KEPT_LATENCIES {
+                self.report_latencies(progress);
+            }
         }
+        self.report_latencies(progress);
+    }
+
+    fn report_latencies(&mut self, progress: &Progress) {
+        progress.timings.lock(|Timings { puts, gets, appends }| {
+            for (mode, latency) in self.latencies.drain(..) {
+                match mode {
+                    Mode::Put => puts.record(latency),
+                    Mode::Get => gets.record(latency),
+                    Mode::Append => appends.record(latency),
+                    Mode::Mixed => unreachable!("an operation is a put or a get"),
+                }
+            }
+        });
     }
 
     fn put(&mut self, index: usize) -> bool {
@@ -161,7 +188,7 @@ impl Client {
         let start = time::now();
         match self.clerk.put(key, value) {
             Ok(_) => {
-                self.tally.puts.record(time::now() - start);
+                self.latencies.push((Mode::Put, time::now() - start));
                 self.keys[index].put(number);
                 true
             }
@@ -176,7 +203,7 @@ impl Client {
         let start = time::now();
         match self.clerk.append(key, value) {
             Ok(_) => {
-                self.tally.appends.record(time::now() - start);
+                self.latencies.push((Mode::Append, time::now() - start));
                 self.keys[index].append(number);
                 true
             }
@@ -197,7 +224,7 @@ impl Client {
                     self.tally.first_error.get_or_insert(format!("get {key}: not what was acknowledged"));
                     return false;
                 }
-                self.tally.gets.record(took);
+                self.latencies.push((Mode::Get, took));
                 true
             }
             Err(error) => {
@@ -226,14 +253,14 @@ impl Client {
     }
 
     fn key(&self, index: usize) -> Bytes {
-        Bytes::from(format!("stress:{}:{index}", self.number))
+        self.names[index].clone()
     }
 
     /// Returns a value, or a piece of one: the number of its write, then filler.
     fn value(&self, number: u64) -> Bytes {
-        let mut text = format!("{number:020}:");
-        text.extend(std::iter::repeat_n('x', self.arguments.value_bytes as usize - text.len()));
-        Bytes::from(text)
+        let mut value = vec![b'x'; self.arguments.value_bytes as usize];
+        write!(&mut value[..], "{number:020}:").expect("a value has at least 24 bytes");
+        Bytes::from(value)
     }
 
     /// Returns the numbers of the writes in a value; 0, which no write has, for a piece that cannot

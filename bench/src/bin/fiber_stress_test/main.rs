@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Parser, ValueEnum};
 use fiber_rpc::tls::ClientTls;
-use fiber_runtime::sync::WaitGroup;
+use fiber_runtime::sync::{Spin, WaitGroup};
 use fiber_runtime::{Runtime, stacks, time};
 use kv_client::{Clerk, ClerkConfig, Credentials};
 use kv_config::Config;
@@ -31,7 +31,7 @@ use moon_bench::failure::exit_code;
 use moon_bench::nodes::Sample;
 use serde::Serialize;
 
-use client::{Client, Tally};
+use client::{Client, Tally, Timings};
 use report::Report;
 
 /// Drives a running cluster with clients that are fibers, and checks what it answers.
@@ -97,6 +97,7 @@ struct Progress {
     done: AtomicU64,
     failed: AtomicU64,
     over: AtomicBool,
+    timings: Spin<Timings>,
 }
 
 /// How often the longest time without a finished operation is updated.
@@ -151,7 +152,6 @@ fn run(
     let timeout = Duration::from_secs_f64(arguments.timeout);
     let config = ClerkConfig {
         timeout,
-        max_idle_sessions: arguments.fibers as usize,
         attempt_timeout: ClerkConfig::default().attempt_timeout.min(timeout),
         ..ClerkConfig::default()
     };
@@ -201,7 +201,8 @@ fn run(
     clients.iter().for_each(|client| tally.merge(&client.tally));
     let lost = arguments.verify.then(|| verify(clients)).transpose()?;
     let work = (!before.is_empty()).then(|| before.work_until(&after));
-    Ok(Report::new(conditions, &arguments, elapsed, &tally, longest_pause, work, lost))
+    let timings = progress.timings.lock(std::mem::take);
+    Ok(Report::new(conditions, &arguments, elapsed, (&tally, &timings), longest_pause, work, lost))
 }
 
 /// Prints a line each second; returns the longest time without a finished operation.
@@ -253,7 +254,7 @@ fn verify(clients: Vec<Client>) -> Result<u64, Box<dyn Error>> {
 #[derive(Default)]
 struct StartSignal {
     given: AtomicBool,
-    waiting: fiber_runtime::sync::Spin<Vec<fiber_runtime::Fiber>>,
+    waiting: Spin<Vec<fiber_runtime::Fiber>>,
 }
 
 impl StartSignal {

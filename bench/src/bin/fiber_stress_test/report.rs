@@ -7,7 +7,7 @@ use moon_bench::latency::{Latencies, Summary};
 use moon_bench::nodes::Work;
 use serde::Serialize;
 
-use super::client::Tally;
+use super::client::{Tally, Timings};
 use super::{Arguments, Mode};
 
 #[derive(Serialize)]
@@ -59,13 +59,15 @@ impl Report {
         conditions: Conditions,
         arguments: &Arguments,
         elapsed: Duration,
-        tally: &Tally,
+        (tally, timings): (&Tally, &Timings),
         longest_pause: Duration,
         work: Option<Work>,
         lost: Option<u64>,
     ) -> Report {
         let mut all = Latencies::new();
-        [&tally.puts, &tally.gets, &tally.appends].into_iter().for_each(|latencies| all.merge(latencies));
+        [&timings.puts, &timings.gets, &timings.appends]
+            .into_iter()
+            .for_each(|latencies| all.merge(latencies));
         let done = all.count();
         let per_operation = |amount: u64| amount as f64 / done.max(1) as f64;
         Report {
@@ -90,9 +92,9 @@ impl Report {
             },
             first_error: tally.first_error.clone(),
             latency: all.summary(),
-            puts: tally.puts.summary(),
-            gets: tally.gets.summary(),
-            appends: tally.appends.summary(),
+            puts: timings.puts.summary(),
+            gets: timings.gets.summary(),
+            appends: timings.appends.summary(),
             longest_pause_ms: longest_pause.as_secs_f64() * 1000.0,
             fsyncs_per_operation: work.map(|work| per_operation(work.fsyncs)),
             wal_bytes_per_operation: work.map(|work| per_operation(work.wal_bytes)),
