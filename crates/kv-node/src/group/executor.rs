@@ -34,8 +34,9 @@ use kv_values::tunable::Tunable;
 use raft_core::core::{EntryId, Packer, Term};
 use raft_core::replica::Appender;
 
+use super::early_reads::{EarlyReads, WrittenKeys};
 use super::eviction::Policy;
-use super::operation::{Answer, Operation};
+use super::operation::{Answer, Operation, placeholder};
 use super::presence::BlockedClients;
 use super::scripts::{Context, Texts, Trials};
 use super::{Group, from_read, roll_calls};
@@ -72,6 +73,7 @@ struct Pipeline {
     number: u64,
     appender: Appender<KvMachine>,
     pending: Pending,
+    written: WrittenKeys,
     /// The log's time, as of the last entry of the pipeline.
     time: u64,
 }
@@ -192,7 +194,7 @@ impl Executor<'_> {
                 payload_bytes += head.payload_bytes;
             }
             let has_trials = needs_lua && self.trials.begin_batch(time::now());
-            let Pipeline { number, appender, pending, time } = &mut pipeline;
+            let Pipeline { number, appender, pending, written, time } = &mut pipeline;
             let mut execute = || {
                 let write_batch = WriteBatch::for_reads(&pin, &summary, now, bounds).for_writes(
                     pending,
@@ -231,6 +233,7 @@ impl Executor<'_> {
                     group,
                     blocked_clients,
                     room: &mut self.room,
+                    written,
                     trials: has_trials.then_some(&mut self.trials),
                     full_disk,
                     entry_bytes,
@@ -297,6 +300,7 @@ impl Executor<'_> {
                             number: self.pipelines,
                             appender,
                             pending: Pending::default(),
+                            written: WrittenKeys::default(),
                             time: summary.time,
                         });
                         continue;
@@ -338,6 +342,7 @@ pub(super) struct JobBatch<'a> {
     group: &'a Group,
     blocked_clients: &'a mut BlockedClients,
     room: &'a mut Room,
+    written: &'a mut WrittenKeys,
     /// Set if the scripts of this batch run on the executor's fiber.
     trials: Option<&'a mut Trials>,
     full_disk: Option<&'a str>,
@@ -419,10 +424,25 @@ impl JobBatch<'_> {
 
     /// Prefetches the keys of the next `operations`, if the last operation has read the store: a
     /// client mostly repeats one command.
-    pub(super) fn prefetch<T: Operation>(&self, operations: &[T]) {
+    pub(super) fn prefetch<'o, T: Operation>(&self, operations: impl Iterator<Item = &'o T> + Clone) {
         if self.write_batch.has_looked_up() {
             T::prefetch(&self.write_batch, operations);
         }
+    }
+
+    /// Begins a job with early reads. Returns false if one of their keys has expired since, or if
+    /// another permit has admitted them.
+    pub(super) fn accepts<A>(&mut self, early: &EarlyReads<A>) -> bool {
+        tracing::debug!(target: "kvserver::group::executor", "a job has early reads");
+        self.written.begin(early, self.output.next_index() - 1);
+        self.write_batch.now() < early.expiry
+            && early.permit.as_ref().map(Arc::as_ptr) == self.write_batch.permit().map(Arc::as_ptr)
+    }
+
+    /// See [`WrittenKeys::confirm`].
+    #[inline(always)]
+    pub(super) fn confirm<A>(&self, early: &mut EarlyReads<A>, position: usize) -> Option<usize> {
+        self.written.confirm(early, position)
     }
 
     /// Whether the entries of this batch have receipts that a forwarding node finds if it searches
@@ -447,27 +467,26 @@ impl JobBatch<'_> {
     }
 
     /// Executes one operation: all of it, or nothing if it passes a limit. Keys are evicted before
-    /// it, and blocked clients are served after it, in entries of their own. Its answer is added to
-    /// those of its job, of which the first `logged` end with the last one that has an entry.
+    /// it, and blocked clients are served after it, in entries of their own. `answers` are those of
+    /// its job since the last one with an entry, and the last of them is replaced by its own.
     ///
-    /// Returns `None`, and adds no answer, if the operation needs the thread for scripts.
+    /// Returns `None` if the operation needs the thread for scripts. Its answer is then invalid.
     #[inline(always)]
     pub(super) fn execute<T: Operation>(
         &mut self,
         operation: &T,
         head: &Head,
-        answers: &mut Vec<Answer<T>>,
-        logged: usize,
+        answers: &mut [Answer<T>],
     ) -> Option<Appended> {
+        let answer = answers.last_mut().expect("an operation has a place for its answer");
         let mut may_evict = self.room.policy().is_some();
         if may_evict {
             self.evict_excess();
         }
         let mut is_repeated = false;
         let texts = loop {
-            let texts = self.attempt(operation, head, answers);
+            let texts = self.attempt(operation, head, answer);
             if self.needs_thread() {
-                answers.pop();
                 self.write_batch.take_stop();
                 self.write_batch.undo();
                 return None;
@@ -480,9 +499,9 @@ impl JobBatch<'_> {
                 }
                 Some(Postponed::ForClients) => self.serve_clients(head.origin.request_id),
             }
-            answers.pop();
+            *answer = placeholder();
         };
-        let appended = self.conclude(operation, head, &mut answers[logged..], texts);
+        let appended = self.conclude(operation, head, answers, texts);
         if self.blocked_clients.has_ready() {
             self.serve_clients(head.origin.request_id);
         }
@@ -512,6 +531,7 @@ impl JobBatch<'_> {
     /// Ends the write batch's entry, and queues it.
     #[inline(always)]
     fn append(&mut self, only_consumes: impl FnOnce() -> bool) {
+        self.written.note(&self.write_batch, self.output.next_index());
         self.output.push(self.write_batch.entry().expect("it has effects"));
         if self.blocked_clients.has_waiters() {
             self.blocked_clients.note_changes(&self.write_batch, only_consumes());
@@ -521,15 +541,10 @@ impl JobBatch<'_> {
         *self.time = self.write_batch.time();
     }
 
-    /// Begins an entry, runs an operation in it, and adds its answer to `answers`. Returns the
+    /// Begins an entry, runs an operation in it, and stores its `answer`. Returns the
     /// texts of its scripts that are to be kept.
     #[inline(always)]
-    fn attempt<T: Operation>(
-        &mut self,
-        operation: &T,
-        head: &Head,
-        answers: &mut Vec<Answer<T>>,
-    ) -> Option<Texts> {
+    fn attempt<T: Operation>(&mut self, operation: &T, head: &Head, answer: &mut Answer<T>) -> Option<Texts> {
         self.write_batch.begin(self.output.next_index());
         self.write_batch.limit_time(CLOCK, self.group.config.write_time, Stop::Time);
         let mut context = Context {
@@ -542,7 +557,7 @@ impl JobBatch<'_> {
             texts: None,
             has_missed: false,
         };
-        answers.push(operation.execute(&mut self.write_batch, &mut context));
+        *answer = operation.execute(&mut self.write_batch, &mut context);
         context.texts
     }
 

@@ -14,9 +14,10 @@ use kv_values::budget::{Charge, SMALL_BYTES};
 use raft_core::core::Term;
 use raft_core::replica::ProposeError;
 
+use super::early_reads::EarlyReads;
 use super::executor::task::{End, Head, JobError, Task};
 use super::executor::{Appended, JobBatch};
-use super::operation::{Answer, Operation, Operations};
+use super::operation::{Answer, Operation, Operations, placeholder};
 use super::{RequestOptions, from_propose};
 
 /// The most work in one turn of a job, which also ends after [`TURN`]. The rest waits for another
@@ -30,10 +31,10 @@ const TIMED_WORK: usize = 256 << 10;
 /// A receipt has the answers since the last entry of its job. A shared job ends when these answers
 /// have this number of bytes. Otherwise the write of one client would log what other clients have
 /// read.
-const UNLOGGED_BYTES: usize = 8 << 10;
+pub(super) const UNLOGGED_BYTES: usize = 8 << 10;
 
 /// The number of operations whose keys are loaded into the cache at a time.
-const PREFETCHED: usize = 32;
+pub(super) const PREFETCHED: usize = 32;
 
 /// The answers, and the term of [`End::Unconfirmed`].
 type Finished<T> = Result<(Vec<Answer<T>>, Option<Term>), JobError>;
@@ -43,6 +44,7 @@ pub(super) struct Job<T: Operation> {
     /// A list whose first [`Head::operations`] operations belong to the job.
     operations: Arc<Vec<T>>,
     reply_bytes: usize,
+    early_reads: Option<Box<EarlyReads<Answer<T>>>>,
     answers: Vec<Answer<T>>,
     /// The memory budget's charge for the answers, unless they are small.
     charge: Option<Charge>,
@@ -59,10 +61,11 @@ impl<T: Operation> Job<T> {
     pub(super) fn new(
         operations: &Operations<'_, T>,
         needs_lua: bool,
+        early_reads: Option<Box<EarlyReads<Answer<T>>>>,
         RequestOptions { deadline, reply_bytes, origin, .. }: RequestOptions,
     ) -> (Box<Job<T>>, JobHandle<T>) {
         let (reply, client) = mailbox::new();
-        let answers = Vec::with_capacity(operations.len());
+        let answers = Vec::with_capacity(if early_reads.is_some() { 0 } else { operations.len() });
         let arrived = origin.arrived(time::recent());
         let payload_bytes = operations.iter().map(T::payload_bytes).sum();
         let trace = TraceContext::current().map(Box::new);
@@ -80,6 +83,7 @@ impl<T: Operation> Job<T> {
             },
             operations: operations.to_owner(),
             reply_bytes,
+            early_reads,
             answers,
             charge: None,
             is_taken: false,
@@ -122,7 +126,7 @@ impl<T: Operation> Task for Job<T> {
         let mut work = 0;
         let mut logged = 0;
         let mut logged_bytes = 0;
-        let shares_receipts = self.head.origin.is_shared && self.head.origin.request_id != 0;
+        let shares_receipts = self.head.origin.shares_receipts();
         if began >= self.head.deadline {
             tracing::debug!(
                 target: "kvserver::group::job",
@@ -133,40 +137,65 @@ impl<T: Operation> Task for Job<T> {
         }
         let reply_bytes = batch.budget().batch_bytes(self.reply_bytes);
         let operations = &self.operations[..self.head.operations];
+        let mut early = self.early_reads.take().filter(|early| batch.accepts(early));
+        if let Some(early) = &mut early {
+            self.answers = std::mem::take(&mut early.answers);
+        }
+        let mut answered = 0;
         for (position, operation) in operations.iter().enumerate() {
             if position % PREFETCHED == 1 {
-                batch.prefetch(&operations[position..operations.len().min(position + PREFETCHED)]);
+                let next = (position..).zip(&operations[position..]).take(PREFETCHED);
+                let is_early = |position| early.as_ref().is_some_and(|early| early.has(position));
+                batch.prefetch(next.filter(|(position, _)| !is_early(*position)).map(|(_, next)| next));
             }
-            let is_timed = self.head.needs_lua || work >= TIMED_WORK;
-            let is_long = work >= TURN_WORK || (is_timed && time::now() >= turn_end);
-            if position > 0 && (bytes >= reply_bytes || is_long || !batch.takes_more()) {
-                break;
+            if let Some(early_bytes) = early.as_mut().and_then(|early| batch.confirm(early, position)) {
+                bytes += early_bytes;
+            } else {
+                let is_timed = self.head.needs_lua || work >= TIMED_WORK;
+                let is_long = work >= TURN_WORK || (is_timed && time::now() >= turn_end);
+                if position > 0 && (is_long || !batch.takes_more()) {
+                    break;
+                }
+                match self.answers.get_mut(position) {
+                    Some(outdated) => *outdated = placeholder(),
+                    None => self.answers.push(placeholder()),
+                }
+                let Some(appended) =
+                    batch.execute(operation, &self.head, &mut self.answers[logged..=position])
+                else {
+                    break;
+                };
+                let answer = &self.answers[position];
+                bytes += T::answer_bytes(answer);
+                work += batch.work();
+                if let Some(early) = &mut early {
+                    early.memory_bytes += T::answer_memory(answer);
+                }
+                if appended != Appended::Nothing {
+                    self.has_entries = true;
+                    logged = position + 1;
+                    logged_bytes = bytes;
+                }
+                // The client retries this operation, so no later operation may overtake it.
+                if matches!(answer, Err(error) if error.is_retried()) {
+                    answered += 1;
+                    break;
+                }
             }
-            let appended = match batch.execute(operation, &self.head, &mut self.answers, logged) {
-                Some(appended) => appended,
-                None if position == 0 => return false,
-                None => break,
-            };
-            let answer = &self.answers[position];
-            bytes += T::answer_bytes(answer);
-            work += batch.work();
-            if appended != Appended::Nothing {
-                self.has_entries = true;
-                logged = position + 1;
-                logged_bytes = bytes;
-            } else if shares_receipts && bytes - logged_bytes >= UNLOGGED_BYTES {
-                break;
-            }
-            // The client retries this operation, so no later operation may overtake it.
-            if matches!(answer, Err(error) if error.is_retried()) {
+            answered += 1;
+            if bytes >= reply_bytes || (shares_receipts && bytes - logged_bytes >= UNLOGGED_BYTES) {
                 break;
             }
         }
-        assert!(!self.answers.is_empty(), "none of {} operations was executed", operations.len());
+        self.answers.truncate(answered);
         if bytes >= SMALL_BYTES {
-            self.charge = Some(batch.charge_answers(self.answers.iter().map(T::answer_memory).sum()));
+            let memory_bytes = match early {
+                Some(early) => early.memory_bytes,
+                None => self.answers.iter().map(T::answer_memory).sum(),
+            };
+            self.charge = Some(batch.charge_answers(memory_bytes));
         }
-        true
+        answered > 0
     }
 
     fn finish(self: Box<Self>, end: Result<End, JobError>) {

@@ -12,6 +12,7 @@
 //! - `operation`: what programs and the requests of clerks have in common; `requests`: the latter
 //!   as commands.
 //! - `reads`: batches without a write. `scripts`: what runs Lua, and stops it.
+//! - `early_reads`: the reads of a batch with writes, which the executor only validates.
 //! - `clock`: the time by which keys expire. `expiry`: their removal.
 //! - `versions`: what all members understand.
 //! - `memory`: `max_memory`; `eviction`; `budget`.
@@ -26,6 +27,7 @@ mod budget;
 mod change_log;
 mod clock;
 mod defragmenter;
+mod early_reads;
 mod eviction;
 mod executor;
 mod expiry;
@@ -481,7 +483,8 @@ impl Group {
         if T::IS_THROTTLED {
             self.throttle_write(&options);
         }
-        let (job, handle) = Job::new(operations, needs_lua, options);
+        let early_reads = if needs_lua { None } else { T::read_early(self, operations, &options) };
+        let (job, handle) = Job::new(operations, needs_lua, early_reads, options);
         match self.jobs.send_until(job, options.deadline) {
             Ok(()) => {}
             Err(channel::SendTimeoutError::Timeout(_)) => return Err(Error::refused(Refusal::Overloaded)),
@@ -510,7 +513,7 @@ impl Group {
 
     /// Queues a background task unless the queue is full, and does not wait for it.
     fn try_queue(&self, task: BackgroundTask, options: RequestOptions) {
-        let (job, _) = Job::new(&Operations::from(&[task]), false, options);
+        let (job, _) = Job::new(&Operations::from(&[task]), false, None, options);
         let _ = self.jobs.try_send(job);
     }
 }

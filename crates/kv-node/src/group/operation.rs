@@ -9,7 +9,7 @@ use kv_protocol::command::program::put_answers;
 use kv_protocol::command::reply::Types;
 use kv_protocol::command::reserved::is_hidden;
 use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
-use kv_protocol::command::{Call, Error, Program, Reply};
+use kv_protocol::command::{Call, Error, Program, Refusal, Reply};
 use kv_store::keyspace::WriteBatch;
 use kv_store::redis::blocking::only_consumes;
 use kv_store::redis::spec::INTERNAL;
@@ -18,6 +18,7 @@ use kv_values::tunable::Tunable;
 use raft_core::core::NodeId;
 use smallvec::SmallVec;
 
+use super::early_reads::EarlyReads;
 use super::scripts::{Context, Texts};
 use super::{Group, RequestOptions, Scripts, presence};
 
@@ -29,6 +30,12 @@ pub type Answer<T> = Result<<T as Operation>::Output, Error>;
 
 /// The answers to the first programs of a client's batch. Most batches have one program.
 pub type Answers = SmallVec<Answer<Program>, 1>;
+
+/// Returns what stands in the place of an answer until its operation is executed.
+#[inline(always)]
+pub(super) fn placeholder<T>() -> Result<T, Error> {
+    Err(Error::NotExecuted { reason: Refusal::Skipped, leader: None })
+}
 
 /// A unit of work that is executed atomically, and becomes at most one log entry.
 pub trait Operation: Clone + Send + Sync + 'static {
@@ -103,6 +110,11 @@ pub trait Operation: Clone + Send + Sync + 'static {
         None
     }
 
+    /// Executes the reads of a batch with writes and without scripts, before it is queued.
+    fn read_early(_: &Group, _: &[Self], _: &RequestOptions) -> Option<Box<EarlyReads<Answer<Self>>>> {
+        None
+    }
+
     /// Appends answers for a [receipt](kv_store::keyspace::receipts).
     fn put_receipt(_out: &mut Vec<u8>, _earlier: &[Answer<Self>], _last: &Answer<Self>) {}
 
@@ -119,7 +131,7 @@ pub trait Operation: Clone + Send + Sync + 'static {
     }
 
     /// Loads the keys that operations are likely to read into the cache.
-    fn prefetch(_: &WriteBatch<'_>, _: &[Self]) {}
+    fn prefetch<'a>(_: &WriteBatch<'_>, _: impl Iterator<Item = &'a Self> + Clone) {}
 }
 
 /// A borrowed list of operations. A job of the executor shares the list if it has an owner, and
@@ -260,6 +272,15 @@ impl Operation for Program {
         group.read_once(batch, &mut group.read_context(false, options), now, options)
     }
 
+    #[inline]
+    fn read_early(
+        group: &Group,
+        batch: &[Program],
+        options: &RequestOptions,
+    ) -> Option<Box<EarlyReads<Answer<Program>>>> {
+        group.read_early(batch, options)
+    }
+
     fn put_receipt(out: &mut Vec<u8>, earlier: &[Answer<Program>], last: &Answer<Program>) {
         if earlier.is_empty() && Program::answer_bytes(last) <= RECEIPT_BYTES.get() {
             return put_answers(out, std::slice::from_ref(last), Types::All);
@@ -289,7 +310,7 @@ impl Operation for Program {
         is_kill(self).then(|| scripts.kill_slow())
     }
 
-    fn prefetch(write_batch: &WriteBatch<'_>, batch: &[Program]) {
+    fn prefetch<'a>(write_batch: &WriteBatch<'_>, batch: impl Iterator<Item = &'a Program> + Clone) {
         write_batch.prefetch(batch);
     }
 }

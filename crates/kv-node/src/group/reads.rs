@@ -1,9 +1,13 @@
 //! Executes batches without a write. They pass a read barrier and read the applied state, without
 //! the executor. A follower reads its own state, at a point that the leader has confirmed.
 //!
+//! [`early`] executes the reads of a batch with writes.
+//!
 //! A key expires when an entry of the log carries a time that is not before its deadline. If a read
 //! meets a key that has expired by the leader's clock only, the log gets that time first. So no
 //! node reads an expired key, and none reads it again, whatever happens to the clock.
+
+mod early;
 
 use std::sync::Arc;
 
@@ -13,7 +17,7 @@ use kv_process::runtime;
 use kv_protocol::command::backend::answer_bytes;
 use kv_protocol::command::stop::{OVER_BUDGET, Stop};
 use kv_protocol::command::{Error, Program, Read, ReadOutcome, Refusal, Request, Response};
-use kv_store::keyspace::{View, WriteBatch};
+use kv_store::keyspace::{Pin, Summary, View, WriteBatch};
 use kv_store::redis::WRONG_TYPE;
 use kv_store::requests::NOT_ROUTED;
 use kv_values::budget::{Budget, Part, SMALL_BYTES, Scratch};
@@ -90,13 +94,20 @@ impl Group {
         options: RequestOptions,
     ) -> Option<Vec<Answer<Program>>> {
         let (pin, summary) = self.store.keys()?.pin_with_summary();
-        let mut write_batch = WriteBatch::for_reads(&pin, &summary, now, self.config.bounds);
+        let mut write_batch = self.read_batch(&pin, &summary, now);
+        let answers = execute(&mut write_batch, context, batch, &self.store.budget, options.reply_bytes);
+        (!write_batch.needs_time()).then_some(answers)
+    }
+
+    /// Returns the view through which the reads of clients see a revision.
+    #[inline(always)]
+    fn read_batch<'a>(&'a self, pin: &'a Pin, summary: &'a Summary, now: u64) -> WriteBatch<'a> {
+        let mut write_batch = WriteBatch::for_reads(pin, summary, now, self.config.bounds);
         write_batch.note_usage();
         write_batch.stopwatch = self.store.stopwatch();
         write_batch.set_budget(&self.store.budget);
         write_batch.obey(|| self.permits.present());
-        let answers = execute(&mut write_batch, context, batch, &self.store.budget, options.reply_bytes);
-        (!write_batch.needs_time()).then_some(answers)
+        write_batch
     }
 
     /// Answers the first reads of clerks from the applied state.
@@ -183,7 +194,7 @@ fn execute(
     budget: &Arc<Budget>,
     reply_bytes: usize,
 ) -> Vec<Answer<Program>> {
-    write_batch.prefetch(batch);
+    write_batch.prefetch(batch.iter());
     let mut answers = Vec::with_capacity(batch.len());
     let mut bytes = 0;
     // The memory of the answers so far: other fibers may run during the next program.

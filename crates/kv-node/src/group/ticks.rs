@@ -25,7 +25,8 @@ pub(super) fn count_ticks(group: &Group) {
         let lost = members.members().iter().map(|it| it.id).filter(|id| group.host.has_lost(*id)).collect();
         let deadline = fiber_runtime::time::now() + TIMEOUT;
         let tick = BackgroundTask::Tick { round_trip: group.round_trip(), lost };
-        let (job, handle) = Job::new(&Operations::from(&[tick]), false, RequestOptions::until(deadline));
+        let (job, handle) =
+            Job::new(&Operations::from(&[tick]), false, None, RequestOptions::until(deadline));
         if group.jobs.send_until(job, deadline).is_ok() {
             // Nobody sees its answer, so no majority has to confirm the leader.
             let _ = handle.wait(deadline);

@@ -42,6 +42,12 @@ impl Origin {
         })
     }
 
+    /// Whether the receipts of the batch may have the answers of several clients.
+    #[inline]
+    pub fn shares_receipts(&self) -> bool {
+        self.is_shared && self.request_id != 0
+    }
+
     /// Returns when a batch that is here `now` began to wait.
     #[inline]
     pub fn arrived(&self, now: Instant) -> Instant {

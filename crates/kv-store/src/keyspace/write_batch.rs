@@ -88,6 +88,8 @@ pub struct WriteBatch<'a> {
     needs_time: Cell<bool>,
     /// See [`WriteBatch::has_looked_up`].
     has_looked_up: Cell<bool>,
+    /// See [`WriteBatch::take_clock_use`].
+    has_read_clock: Cell<bool>,
     /// The slots that this shard owns. The state machine has `None`, because it applies what the
     /// leader has already checked.
     ownership: Option<Arc<Ownership>>,
@@ -202,6 +204,7 @@ impl<'a> WriteBatch<'a> {
             held: held::Held::default(),
             needs_time: Cell::new(false),
             has_looked_up: Cell::new(false),
+            has_read_clock: Cell::new(false),
             ownership: None,
             following: source::Following::No,
             has_changed_records: false,
@@ -510,8 +513,17 @@ impl<'a> WriteBatch<'a> {
 
     /// The present time. Relative deadlines begin here. For a write it is the time of the log,
     /// unless that stands still for a [source](kv_protocol::source).
+    #[inline]
     pub fn now(&self) -> u64 {
+        self.has_read_clock.set(true);
         self.now
+    }
+
+    /// Returns whether a command has asked for the [present time](WriteBatch::now) since the last
+    /// call, as `TTL` does.
+    #[inline]
+    pub fn take_clock_use(&self) -> bool {
+        self.has_read_clock.take()
     }
 
     pub fn bounds(&self) -> &Bounds {

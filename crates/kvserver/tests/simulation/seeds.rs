@@ -46,6 +46,7 @@ const RARE_PATHS: &[&str] = &[
     "a call has several requests",
     "a job has the batches of several clients",
     "a job has ended before the batch of a client",
+    "an early read is repeated",
     "a job waits for the job before it",
     "a script runs again on another thread",
     "a job waits for the clients of the job before it",

@@ -229,6 +229,11 @@ impl<'a> WriteBatch<'a> {
         )
     }
 
+    /// Returns when a key of the store or the first of its fields expires, if any does.
+    pub fn expiry(&self, database: u8, key: HashedKey<'_>) -> Option<u64> {
+        self.contents.database(database).read(key, self.revision, |_, held| held.due()).filter(|due| *due > 0)
+    }
+
     fn is_own(&self, change: Changed<'_>) -> bool {
         self.pending().is_some_and(|pending| pending.is_in_entry(change))
     }
@@ -297,17 +302,17 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Loads the keys that programs are likely to read into the cache.
-    pub fn prefetch(&self, programs: &[Program]) {
+    pub fn prefetch<'p>(&self, programs: impl Iterator<Item = &'p Program> + Clone) {
         // Most commands use one database, and their first argument is their key.
-        if let Some(first) = programs.iter().find_map(|it| it.received()?.first()) {
+        if let Some(first) = programs.clone().find_map(|it| it.received()?.first()) {
             let database = self.contents.database(first.database());
             if database.has_slow_lookups() {
-                let commands = programs.iter().filter_map(Program::received).flatten();
+                let commands = programs.filter_map(Program::received).flatten();
                 database.prefetch_hashes(commands.filter_map(|it| it.key_hash()));
             }
             return;
         }
-        let calls = programs.iter().flat_map(Program::calls);
+        let calls = programs.flat_map(Program::calls);
         let database = calls.clone().next().map_or(0, |call| call.database);
         self.contents.database(database).prefetch(calls.filter_map(|call| call.words.get(1)));
     }

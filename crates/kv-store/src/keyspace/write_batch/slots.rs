@@ -47,6 +47,12 @@ impl WriteBatch<'_> {
         }
     }
 
+    /// The permit that the write batch [obeys](WriteBatch::obey).
+    #[inline]
+    pub fn permit(&self) -> Option<&Arc<Permit>> {
+        self.permit.as_ref()
+    }
+
     /// `None` in a cluster without shards.
     pub fn ownership(&self) -> Option<&Arc<Ownership>> {
         self.ownership.as_ref()

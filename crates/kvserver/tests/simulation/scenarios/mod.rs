@@ -18,6 +18,7 @@ mod isolation;
 mod loading;
 mod logins;
 mod memory;
+mod mixed_pipelines;
 mod moves;
 mod owners;
 mod pipelines;
