@@ -220,6 +220,38 @@ fn a_data_node_that_is_behind_and_a_witness_take_over_from_a_leader_behind_a_wro
 }
 
 #[test]
+fn a_leader_with_narrow_links_lets_the_witness_feed_a_data_node_that_is_behind() {
+    let short_log = "snapshot_log_bytes=64KiB trailing_entries=0";
+    // The links become narrow this long before the other node returns.
+    for (settings, before) in [("", 0), ("", 20), (short_log, 0), (short_log, 20)] {
+        let layout = Layout { witness: Some(2), settings: settings.to_owned(), ..Layout::default() };
+        scenario(layout, |cluster| {
+            let (leader, other) = (cluster.leader(0), cluster.followers(0).remove(0));
+            cluster.isolate(&other);
+            let mut client = leader.connect();
+            for key in 0..20 {
+                let value = String::from_iter((0..1500).map(|_| format!("{:016x}", fiber_runtime::random())));
+                assert_eq!(client.call(&format!("SET {key} {value}")).text(), "OK");
+                time::sleep(SECOND / 10);
+            }
+            time::sleep(SECOND);
+            // The catch-up would take 48 s.
+            defects::narrow(cluster, &leader, Direction::Out, 10_000);
+            time::sleep(before * SECOND);
+            cluster.reset_connections(&other);
+            cluster.reconnect(&other);
+            let began = time::now();
+            within(BOUND, || (cluster.leader(0).id == other.id).then_some(()).ok_or("it waits".to_owned()));
+            assert_eq!(other.connect().call("GET 19").text().len(), 24_000);
+            let pause = time::now() - began;
+            println!("narrow links for {before} s, beside a node that is behind: {pause:?}");
+            assert!(pause < BOUND, "{settings}, {before} s: {pause:?}");
+            assert!(longest_pause(&other, SECOND) < SECOND, "{settings}, {before} s");
+        });
+    }
+}
+
+#[test]
 fn a_value_that_takes_half_a_minute_on_all_links_causes_no_election() {
     with_preferred_leader(|cluster, leader, other| {
         let before = term(cluster);

@@ -16,6 +16,7 @@
 //! | the leader's trials take | an offer of | the leader |
 //! |---|---|---|
 //! | less than their timeout | a data node that can serve | transfers, and steps down if that fails |
+//! | less than their timeout | only data nodes that are far behind | steps down, so that a witness or another node feeds them |
 //! | their timeout | any voter, also a witness | steps down |
 //!
 //! The former leader stands back until its own trials pass at 2 R, or for [`LONGEST_REST`]. None of
@@ -285,26 +286,34 @@ impl Core {
         if !is_due || !self.has_offer() || !self.others_can_elect() {
             return;
         }
-        if !self.reaches_majority_within(timeout) {
-            self.rest();
-            self.step_down_until_trials_pass();
-        } else if let Some(to) = self.faster_successor() {
+        let moves = self.reaches_majority_within(timeout);
+        if let Some(to) = self.faster_successor().filter(|_| moves) {
             self.rest();
             self.begin_transfer(to);
+        } else if !moves || self.offering_data_nodes().any(|(id, link)| self.is_far_behind(id, link)) {
+            self.rest();
+            self.step_down_until_trials_pass();
         }
+    }
+
+    fn offering_data_nodes(&self) -> impl Iterator<Item = (NodeId, &Link)> {
+        let has_data = |id| self.membership().get(id).is_some_and(Member::is_data_voter);
+        self.links.heard().filter(move |(id, link)| link.timing.offer > 0 && has_data(*id))
+    }
+
+    /// Whether a voter needs a snapshot, or more entries than its link carries within the timeout.
+    fn is_far_behind(&self, id: NodeId, link: &Link) -> bool {
+        let RoleState::Leader(leader) = &self.role else { return false };
+        let is_fed = leader.find(id).is_some_and(|it| it.state == ReplicationState::Replicate);
+        !is_fed || link.timing.takes(self.trial_timeout())
     }
 
     /// The voter with an offer that can serve, and to which a transfer will take the least time.
     fn faster_successor(&self) -> Option<NodeId> {
         let RoleState::Leader(leader) = &self.role else { return None };
-        let offers = self.links.heard().filter(|(_, link)| link.timing.offer > 0);
-        let near = offers.filter(|(_, link)| !link.timing.takes(self.trial_timeout()));
-        let can_serve = |id: &NodeId| {
-            self.membership().get(*id).is_some_and(Member::is_data_voter) && !leader.stalls.is_stalled(*id)
-        };
-        let fed = near.map(|(id, _)| id).filter(can_serve).filter_map(|id| Some((id, leader.find(id)?)));
-        let fed = fed.filter(|(_, progress)| progress.state == ReplicationState::Replicate);
-        fed.max_by_key(|(_, progress)| progress.match_index).map(|(id, _)| id)
+        let near = self.offering_data_nodes().filter(|(id, link)| !self.is_far_behind(*id, link));
+        let able = near.map(|(id, _)| id).filter(|id| !leader.stalls.is_stalled(*id));
+        able.max_by_key(|id| leader.find(*id).map(|progress| progress.match_index))
     }
 
     fn rest(&mut self) {
