@@ -27,7 +27,7 @@
 //! - [`spawn`], [`spawn_local`], [`spawn_on`], [`FiberBuilder`], [`JoinHandle`], [`Fiber`]: fibers;
 //!   [`park`], [`yield_now`], [`yield_last`], [`time`]: waiting; [`offload`]: blocking work.
 //! - [`scope`](scope()): fibers that borrow; [`JoinSet`]: many, joined as they end;
-//!   [`fiber_local!`]: what each has for itself.
+//!   [`fiber_local!`]: what each has for itself; [`run_stage`]: a loop that borrows a worker.
 //! - [`Fiber::cancel`], [`CancelToken`], [`Cancelled`], [`shielded`], [`with_deadline`],
 //!   [`with_timeout`]: ending what waits.
 //! - [`Runtime`], [`Handle`], [`Metrics`] (as a table, or for Prometheus): the runtime.
@@ -110,5 +110,6 @@ pub use io_manager::IoManager;
 pub use metrics::{Metrics, RunTimes, WorkerMetrics};
 pub use runtime::{Builder, Runtime, StopReport};
 pub use spawning::{
-    CancelToken, FiberBuilder, Handle, JoinSet, Scope, ScopedJoinHandle, scope, spawn, spawn_local, spawn_on,
+    Batch, CancelToken, FiberBuilder, Handle, JoinSet, Scope, ScopedJoinHandle, run_stage, scope, spawn,
+    spawn_local, spawn_on,
 };

@@ -36,7 +36,7 @@ mod world;
 use world::{sync, sys, time};
 
 mod engine {
-    pub(crate) use crate::world::{blocking, config, fiber, lookups, scheduler, stack, waiter};
+    pub(crate) use crate::world::{blocking, config, fiber, loans, lookups, scheduler, stack, waiter};
 }
 
 mod spawning {

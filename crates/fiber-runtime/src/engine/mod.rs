@@ -13,6 +13,7 @@
 //! - [`reactor`]: waits for descriptors. [`timer`]: waits for deadlines. [`clock`]: what time it
 //!   is.
 //! - [`waiter`]: waits of a fiber or a thread, for locks and channels.
+//! - [`loans`]: the workers that stages have borrowed.
 //! - [`blocking`]: threads for calls that would block a worker. [`lookups`]: the name lookups in
 //!   progress.
 //! - [`host`], [`network`]: the machines of a simulation, and TCP between them.
@@ -29,6 +30,7 @@ pub(crate) mod clock;
 pub(crate) mod config;
 pub(crate) mod fiber;
 pub(crate) mod host;
+pub(crate) mod loans;
 pub(crate) mod lookups;
 pub(crate) mod network;
 pub(crate) mod reactor;

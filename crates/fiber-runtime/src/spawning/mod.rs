@@ -4,6 +4,7 @@ mod builder;
 mod handle;
 mod join_set;
 mod scope;
+mod stage;
 mod token;
 
 pub use builder::FiberBuilder;
@@ -11,6 +12,7 @@ pub use handle::Handle;
 pub(crate) use handle::{spawn_from_outside, stop_token_of};
 pub use join_set::JoinSet;
 pub use scope::{Scope, ScopedJoinHandle, scope};
+pub use stage::{Batch, run_stage};
 pub use token::CancelToken;
 
 use crate::engine::fiber::JoinHandle;

@@ -25,5 +25,6 @@ mod soundness;
 mod spawn;
 mod spawn_from_threads;
 mod stacks;
+mod stage;
 mod steal;
 mod sync;

@@ -11,6 +11,18 @@ pub(crate) mod statics;
 pub(crate) mod sync;
 pub(crate) mod waiter;
 
+pub(crate) mod loans {
+    //! Loans of workers, of which no model has any.
+
+    pub(crate) struct Loans;
+
+    impl Loans {
+        pub(crate) fn new(_workers: usize) -> Loans {
+            Loans
+        }
+    }
+}
+
 pub(crate) mod lookups {
     //! Name lookups, of which no model has any.
 

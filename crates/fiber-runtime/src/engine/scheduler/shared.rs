@@ -12,6 +12,7 @@ use crate::engine::blocking::Pool;
 use crate::engine::config::Config;
 use crate::engine::fiber::Placement;
 use crate::engine::fiber::header::Unstarted;
+use crate::engine::loans::Loans;
 use crate::engine::lookups::Lookups;
 use crate::engine::stack::marks::Probe;
 use crate::metrics::{Metrics, WorkerMetrics};
@@ -47,6 +48,7 @@ pub(crate) struct Shared {
     gate: AtomicUsize,
     spawned_outside: AtomicU64,
     pub(crate) pool: Pool,
+    pub(crate) loans: Loans,
     pub(crate) lookups: Arc<Lookups>,
     /// Measures how deep stacks are used, if that was asked for.
     pub(crate) probe: Option<Probe>,
@@ -67,6 +69,7 @@ impl Shared {
         let probe = config.stack_probe.then(Probe::default);
         let injectors = ports.iter().map(|_| Injector::new()).collect();
         Shared {
+            loans: Loans::new(config.workers),
             config,
             ports,
             stealers,
