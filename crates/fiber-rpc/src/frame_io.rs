@@ -1,16 +1,18 @@
 //! Code that both ends of a connection share: the write loop, and reads with deadlines.
 //!
 //! Each end has two fibers on one socket. Both run on one worker, so the reader handles everything
-//! that is ready in its buffer before the writer runs, and one send takes all of it.
+//! that is ready in its buffer before the writer runs, and one send takes all of it. Only
+//! the writer of a channel [borrows another worker](fiber_runtime::run_stage) for large batches.
 
 use std::cell::LazyCell;
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::Shutdown;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Mutex;
-use fiber_runtime::{cache, time, yield_last, yield_now};
+use fiber_runtime::{Batch, cache, time, yield_last, yield_now};
 
 use crate::disconnect::Disconnect;
 use crate::frame::{Decoded, Decoder, FrameError, FrameLimits, SendQueue};
@@ -20,6 +22,9 @@ use crate::transport::Transport;
 /// Bytes the writer takes from the outbox at once. More would only delay a ping that is queued
 /// meanwhile.
 const MAX_BATCH: usize = 1 << 20;
+
+/// The bytes of a [large batch](Batch::Large).
+const LARGE_BATCH: usize = 128 << 10;
 
 /// The time at which a batch is encoded. The clock is read when the first item asks for it.
 pub(crate) type BatchTime = LazyCell<Instant>;
@@ -37,17 +42,17 @@ impl<T> Sending<T> {
         Sending { outbox, queue: Mutex::new(SendQueue::default()) }
     }
 
-    /// Body of the writer fiber: runs until the outbox is finished or closed, or the socket fails.
-    /// `encode` turns an item into frames, given the time, or drops an item that is no longer
-    /// wanted.
-    pub(crate) fn write_loop(
+    /// Returns the step that the writer fiber repeats. It breaks when the outbox is finished or
+    /// closed, or the socket fails. `encode` turns an item into frames, given the time, or drops an
+    /// item that is no longer wanted.
+    pub(crate) fn writer(
         &self,
         stream: &Transport,
         mut encode: impl FnMut(T, &mut SendQueue, &BatchTime),
-    ) -> Result<(), Disconnect> {
+    ) -> impl FnMut() -> ControlFlow<Result<(), Disconnect>, Batch> {
         let mut items = Items::new();
         let mut idle = true;
-        loop {
+        move || {
             // While long messages are being sent the writer does not wait: new frames are sent
             // between two of their parts.
             if idle {
@@ -57,12 +62,19 @@ impl<T> Sending<T> {
             }
             let mut queue = self.queue.lock();
             match self.outbox.take(&mut items, MAX_BATCH) {
-                Taken::Closed => return Ok(()),
-                Taken::Finished if queue.is_idle() => break,
+                Taken::Closed => return Break(Ok(())),
+                Taken::Finished if queue.is_idle() => {
+                    // The peer may have closed the connection already; then there is nothing to
+                    // report.
+                    let _ = stream.shutdown(Shutdown::Write);
+                    return Break(Ok(()));
+                }
                 Taken::Some | Taken::Nothing | Taken::Finished => {}
             }
-            encode_all(&mut items, &mut queue, &mut encode);
-            queue.write_to(&mut &*stream).map_err(Disconnect::Write)?;
+            let bytes = queue.waiting() + encode_all(&mut items, &mut queue, &mut encode);
+            if let Err(error) = queue.write_to(&mut &*stream) {
+                return Break(Err(Disconnect::Write(error)));
+            }
             self.outbox.set_sending(queue.waiting());
             idle = queue.is_idle();
             drop(queue);
@@ -71,10 +83,8 @@ impl<T> Sending<T> {
                 // worker.
                 yield_now();
             }
+            Continue(if bytes >= LARGE_BATCH { Batch::Large } else { Batch::Small })
         }
-        // The peer may have closed the connection already; then there is nothing to report.
-        let _ = stream.shutdown(Shutdown::Write);
-        Ok(())
     }
 
     /// For the reader, after [`Outbox::hold_writer`]: sends as much as the socket takes at once.
@@ -100,16 +110,20 @@ impl<T> Sending<T> {
     }
 }
 
+/// Returns the bytes of the items.
 #[inline(never)]
 fn encode_all<T>(
     items: &mut Items<T>,
     queue: &mut SendQueue,
     encode: &mut impl FnMut(T, &mut SendQueue, &BatchTime),
-) {
+) -> usize {
     let now = BatchTime::new(time::now);
-    while let Some((item, _)) = items.pop_front() {
+    let mut bytes = 0;
+    while let Some((item, size)) = items.pop_front() {
         encode(item, queue, &now);
+        bytes += size;
     }
+    bytes
 }
 
 /// The minimum pace at which a frame must arrive.

@@ -70,7 +70,12 @@ pub(super) struct Unsent {
 impl Unsent {
     /// Returns the room that it takes in the outbox; the header is estimated.
     pub(super) fn size(&self) -> usize {
-        self.request.service.len() + self.request.method.len() + self.message.payload.len() + 32
+        Unsent::size_of(&self.request, self.message.payload.len())
+    }
+
+    /// Returns the room for `request` with a payload of `bytes`.
+    pub(super) fn size_of(request: &Request, bytes: usize) -> usize {
+        request.service.len() + request.method.len() + bytes + 32
     }
 }
 

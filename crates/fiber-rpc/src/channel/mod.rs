@@ -233,6 +233,31 @@ impl Channel {
         self.one_way(Request::new(service, method, payload, CallOptions::new(time::now())))
     }
 
+    /// Like [`Caller::one_way`], but the fiber that writes the message calls `payload` to make its
+    /// payload. So the caller does not pay for the encoding, and a queued message needs no encoded
+    /// copy of its data. `payload` returns at most `max_bytes`, and neither waits nor panics. It is
+    /// not called if the connection ends first.
+    ///
+    /// # Errors
+    /// As [`Channel::send`]. The limits apply to `max_bytes`.
+    pub fn one_way_with(
+        &self,
+        mut request: Request,
+        max_bytes: usize,
+        payload: impl FnOnce() -> Bytes + Send + 'static,
+    ) -> Result<(), CallError> {
+        let shared = self.shared();
+        let send = || {
+            let connection = shared.connection_for_message(&request, max_bytes)?;
+            let (wanted, in_order) = (shared.compression(&connection, &request), request.options.in_order);
+            request.payload = Bytes::new();
+            let size = Unsent::size_of(&request, max_bytes);
+            let make = move || Unsent { request, message: Message::packed(payload(), wanted), stream: false };
+            queue_message(&connection, Outbound::Unencoded(Box::new(make)), size, in_order)
+        };
+        send().map_err(|reason| CallError::NotSent { peer: shared.peer(), reason })
+    }
+
     /// The state of the peer as the channel sees it now.
     pub fn state(&self) -> ChannelState {
         self.shared().state.read(|state| state.health)
@@ -526,10 +551,22 @@ impl Shared {
     }
 
     fn send(self: &Arc<Shared>, request: Request) -> Result<(), NotSent> {
+        let connection = self.connection_for_message(&request, request.payload.len())?;
+        let unsent = self.packed(&connection, request);
+        let (size, in_order) = (unsent.size(), unsent.request.options.in_order);
+        queue_message(&connection, Outbound::OneWay(unsent), size, in_order)
+    }
+
+    /// Returns the connection that takes a one-way message with a payload of `size` bytes.
+    fn connection_for_message(
+        self: &Arc<Shared>,
+        request: &Request,
+        size: usize,
+    ) -> Result<Arc<Connection>, NotSent> {
         if self.config.protocol != Protocol::Native {
             return Err(NotSent::Unsupported { cause: "gRPC has no one-way calls".into() });
         }
-        self.check_size(&request)?;
+        check_limits(request, size, self.config.frame.max_payload, self.config.frame.max_header)?;
         let connection = self.state.read(|state| match &state.phase {
             Phase::Connected(connection) => Ok(Arc::clone(connection)),
             Phase::Closed => Err(NotSent::Closed),
@@ -540,32 +577,46 @@ impl Shared {
         if connection.is_going_away() {
             return Err(NotSent::GoingAway);
         }
-        check_peer(&connection, &request)?;
-        let unsent = self.packed(&connection, request);
-        let (size, outbox) = (unsent.size(), connection.outbox());
-        let is_free = if unsent.request.options.in_order { outbox.check_behind(size) } else { Ok(()) };
-        is_free.and_then(|()| outbox.push(Outbound::OneWay(unsent), size)).map_err(|refused| match refused {
-            outbox::Refused::Full { queued, bytes } => NotSent::OutboxFull { queued, bytes },
-            outbox::Refused::Closed => NotSent::Disconnected { cause: "the connection just ended".into() },
-        })
+        check_limits(request, size, connection.server.max_message, connection.server.max_header)?;
+        Ok(connection)
     }
 
     fn check_size(&self, request: &Request) -> Result<(), NotSent> {
         let limits = &self.config.frame;
-        if request.payload.len() > limits.max_payload {
-            return Err(NotSent::TooLarge { size: request.payload.len(), limit: limits.max_payload });
-        }
-        check_header(request, limits.max_header)
+        check_limits(request, request.payload.len(), limits.max_payload, limits.max_header)
     }
+}
+
+fn queue_message(
+    connection: &Connection,
+    item: Outbound,
+    size: usize,
+    in_order: bool,
+) -> Result<(), NotSent> {
+    let outbox = connection.outbox();
+    let is_free = if in_order { outbox.check_behind(size) } else { Ok(()) };
+    is_free.and_then(|()| outbox.push(item, size)).map_err(|refused| match refused {
+        outbox::Refused::Full { queued, bytes } => NotSent::OutboxFull { queued, bytes },
+        outbox::Refused::Closed => NotSent::Disconnected { cause: "the connection just ended".into() },
+    })
 }
 
 /// Checks the request against the limits of the server.
 fn check_peer(connection: &Connection, request: &Request) -> Result<(), NotSent> {
-    let (size, limit) = (request.payload.len(), connection.server.max_message);
-    if size > limit {
-        return Err(NotSent::TooLarge { size, limit });
+    check_limits(request, request.payload.len(), connection.server.max_message, connection.server.max_header)
+}
+
+/// Checks the header of `request`, and a payload of `size` bytes.
+fn check_limits(
+    request: &Request,
+    size: usize,
+    max_payload: usize,
+    max_header: usize,
+) -> Result<(), NotSent> {
+    if size > max_payload {
+        return Err(NotSent::TooLarge { size, limit: max_payload });
     }
-    check_header(request, connection.server.max_header)
+    check_header(request, max_header)
 }
 
 fn check_header(request: &Request, limit: usize) -> Result<(), NotSent> {

@@ -37,6 +37,8 @@ pub(super) enum Outbound {
     /// it is still wanted.
     Call(u64, Unsent),
     OneWay(Unsent),
+    /// A one-way message whose payload the writer makes.
+    Unencoded(Box<dyn FnOnce() -> Unsent + Send>),
     Ping(u64),
     /// A call that was sent is no longer wanted.
     Cancel(u64),
@@ -219,11 +221,15 @@ impl Connection {
         });
     }
 
+    /// Returns the builder of this connection's fiber with that `task`.
+    pub(super) fn fiber(&self, task: &str) -> fiber_runtime::FiberBuilder {
+        fiber_runtime::FiberBuilder::new().name(format!("rpc {task} of the channel to {}", self.peer))
+    }
+
     /// Body of the writer fiber.
     pub(super) fn write(&self) {
-        if let Err(cause) =
-            self.sending.write_loop(&self.stream, |item, queue, now| self.encode(item, queue, **now))
-        {
+        let mut write = self.sending.writer(&self.stream, |item, queue, now| self.encode(item, queue, **now));
+        if let Err(cause) = fiber_runtime::run_stage(|| self.fiber("writer"), |_| write()) {
             self.report(cause);
         }
     }
@@ -256,6 +262,7 @@ impl Connection {
                 };
                 push_request(queue, HeaderRef::new(Kind::OneWay, id), unsent);
             }
+            Outbound::Unencoded(make) => self.encode(Outbound::OneWay(make()), queue, now),
             Outbound::Ping(id) => queue.push(HeaderRef::new(Kind::Ping, id), Bytes::new()),
             Outbound::Cancel(id) => {
                 if let Some(credit) = queue.cancel(id) {

@@ -56,8 +56,7 @@ impl Supervisor {
         body: impl FnOnce(&Shared, &Arc<Connection>) + Send + 'static,
     ) {
         let (shared, connection) = (Arc::clone(&self.shared), Arc::clone(self.connection()));
-        let builder = FiberBuilder::new().name(format!("rpc {what} of the channel to {}", connection.peer));
-        self.fibers.push(builder.spawn_local(move || body(&shared, &connection)));
+        self.fibers.push(connection.fiber(what).spawn_local(move || body(&shared, &connection)));
     }
 
     /// Begins the checks of the peer, with a ping.

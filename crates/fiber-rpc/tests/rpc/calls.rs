@@ -315,6 +315,29 @@ fn one_way_calls_keep_their_order_if_they_are_asked_to() {
 }
 
 #[test]
+fn payloads_that_the_writer_makes_keep_their_order_and_limits_also_on_a_spare_worker() {
+    run(4, || {
+        let sizes = Arc::new(Mutex::new(Vec::new()));
+        let server =
+            Server::builder().service(Sizes(Arc::clone(&sizes))).bind(any_address()).unwrap().spawn();
+        let channel = channel(&server);
+        channel.connect_on(0);
+        channel.call(ANY, "greet", Bytes::new(), soon()).unwrap();
+        let request = || Request::new(ANY, "note", Bytes::new(), CallOptions::unlimited().in_order(true));
+        let sent = [2 << 20, 10, 3 << 20, 0, 20];
+        for size in sent {
+            channel.one_way_with(request(), size + 7, move || Bytes::from(vec![1; size])).unwrap();
+        }
+        eventually("all are there", || sizes.lock().unwrap().len() == 1 + sent.len());
+        assert_eq!(sizes.lock().unwrap()[1..], sent);
+
+        let error = channel.one_way_with(request(), 1 << 40, || unreachable!()).unwrap_err();
+        assert!(matches!(error, CallError::NotSent { reason: NotSent::TooLarge { .. }, .. }), "{error}");
+        server.shutdown(soon());
+    });
+}
+
+#[test]
 fn one_way_to_an_unknown_service_is_dropped_and_the_connection_survives() {
     run(1, || {
         let server = serve(ServerLimits::default());

@@ -205,7 +205,7 @@ const UNAPPLIED_SHARE: usize = 4;
 const WITNESS_UNAPPLIED_BYTES: usize = 8 << 20;
 
 /// The entries in flight to one follower take at most this part of the memory budget. The leader
-/// holds a copy of them until the socket takes it, and so does the follower until it appends them.
+/// holds them until the socket takes them, and so does the follower until it appends them.
 const WINDOW_SHARE: usize = 8;
 
 /// The largest entry that raft-core takes. A larger frame holds more replies.

@@ -107,13 +107,18 @@ pub enum CodecError {
 pub fn encode_messages(cluster: u64, messages: &[Message]) -> Bytes {
     assert!((1..=MAX_MESSAGES).contains(&messages.len()), "{} messages in a frame", messages.len());
     let (from, to) = (messages[0].from, messages[0].to);
-    let size: usize = messages.iter().map(message_bytes).sum();
+    let size = max_frame_bytes(messages) - HEAD_BYTES;
     let mut out = begin(KIND_MESSAGES, messages.len() as u16, cluster, from, to, size);
     for message in messages {
         debug_assert_eq!((message.from, message.to), (from, to));
         put_message(&mut out, message);
     }
     finish(out)
+}
+
+/// Returns the most bytes that [`encode_messages`] makes of `messages`.
+pub(super) fn max_frame_bytes(messages: &[Message]) -> usize {
+    HEAD_BYTES + messages.iter().map(message_bytes).sum::<usize>()
 }
 
 /// Decodes the result of [`encode_messages`].

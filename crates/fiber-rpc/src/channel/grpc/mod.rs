@@ -231,7 +231,9 @@ impl<'a> Session<'a> {
                 self.events.push(Event::Connection);
             }
             Outbound::Ping(_) => self.probe(),
-            Outbound::OneWay(_) => unreachable!("a gRPC channel refuses one-way calls"),
+            Outbound::OneWay(_) | Outbound::Unencoded(_) => {
+                unreachable!("a gRPC channel refuses one-way calls")
+            }
         }
     }
 

@@ -99,8 +99,8 @@ impl Connection {
     }
 
     pub(super) fn write(&self) {
-        if let Err(cause) = self.sending.write_loop(&self.stream, |reply, queue, _| self.encode(reply, queue))
-        {
+        let write = self.sending.writer(&self.stream, |reply, queue, _| self.encode(reply, queue));
+        if let Some(Err(cause)) = std::iter::repeat_with(write).find_map(|flow| flow.break_value()) {
             tracing::debug!(peer = %self.peer, %cause, "connection cannot be written");
             self.close_now();
         }

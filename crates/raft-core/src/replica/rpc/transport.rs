@@ -1,9 +1,10 @@
 //! `RpcTransport` sends Raft messages to the peers over `fiber-rpc`.
 //!
 //! Messages are sent one way. Messages that are sent together share a frame; the channel's writer
-//! fiber gathers frames into one write. If there is no connection or the outbox is full, a message
-//! is dropped and the core is notified: it falls back to probing. Chunks of snapshots and
-//! forwarded requests are calls with a deadline. Chunks for another zone are compressed.
+//! fiber encodes frames, and gathers them into one write. If there is no connection or the outbox
+//! is full, a message is dropped and the core is notified: it falls back to probing. Chunks of
+//! snapshots and forwarded requests are calls with a deadline. Chunks for another zone are
+//! compressed.
 //!
 //! Peers are added and removed with the members ([`Transport::add_peers`]), and when they advertise
 //! their addresses. `addresses` has the order in which the addresses of a peer are tried. Each may
@@ -152,22 +153,22 @@ impl RpcTransport {
     fn send_frames(
         &self,
         channel: &Channel,
-        messages: &[Message],
+        mut messages: Vec<Message>,
         traces: &[EntryTrace],
     ) -> Result<(), Dropped> {
-        let mut rest = messages;
-        while !rest.is_empty() {
-            let (part, later) = rest.split_at(fitting(rest, self.frame_bytes));
-            let frame = codec::encode_messages(self.cluster, part);
+        while !messages.is_empty() {
+            let later = messages.split_off(fitting(&messages, self.frame_bytes));
+            let part = std::mem::replace(&mut messages, later);
             // A message does not wait, so its deadline is ignored.
-            let mut request = self.request(MESSAGES, frame, time::now());
+            let mut request = self.request(MESSAGES, Bytes::new(), time::now());
             // A follower refuses entries that come before earlier ones.
             request.options.in_order = part.iter().any(is_append);
-            if let Some(traces) = traces::encode(traces, part) {
+            if let Some(traces) = traces::encode(traces, &part) {
                 request.options.metadata.push(traces::METADATA, traces);
             }
-            channel.one_way(request).map_err(|_| Dropped)?;
-            rest = later;
+            let (cluster, bytes) = (self.cluster, codec::max_frame_bytes(&part));
+            let encode = move || codec::encode_messages(cluster, &part);
+            channel.one_way_with(request, bytes, encode).map_err(|_| Dropped)?;
         }
         Ok(())
     }
@@ -196,10 +197,10 @@ impl Transport for RpcTransport {
     fn send_traced(&self, to: NodeId, messages: Vec<Message>, traces: &[EntryTrace]) -> Result<(), Dropped> {
         let peer = self.receiver(to)?;
         if messages.iter().all(is_append) {
-            return self.send_frames(&peer.data, &messages, traces);
+            return self.send_frames(&peer.data, messages, traces);
         }
         let (appends, others): (Vec<_>, Vec<_>) = messages.into_iter().partition(is_append);
-        self.send_frames(peer.control(), &others, traces).and(self.send_frames(&peer.data, &appends, traces))
+        self.send_frames(peer.control(), others, traces).and(self.send_frames(&peer.data, appends, traces))
     }
 
     fn send_read(&self, message: ReadMessage) -> Result<(), Dropped> {
