@@ -24,4 +24,5 @@ mod redis_scripts;
 mod redis_waiting;
 mod secrets;
 mod shards;
+mod spare_workers;
 mod witness;

@@ -13,11 +13,12 @@ mod room;
 pub(super) mod task;
 
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::channel::RecvTimeoutError;
-use fiber_runtime::time;
+use fiber_runtime::{Batch, FiberBuilder, run_stage, time};
 use kv_process::runtime;
 use kv_process::runtime::date::CLOCK;
 use kv_protocol::command::effect::Effect;
@@ -50,6 +51,10 @@ const BATCH_JOBS: Tunable = Tunable::new(1024, &[1024, 2]);
 /// The total size of entries at which a batch ends.
 const BATCH_BYTES: usize = 256 << 10;
 
+/// The operations, or their bytes, for which the executor [borrows a spare worker](run_stage).
+const LARGE_OPERATIONS: usize = 256;
+const LARGE_BYTES: usize = 128 << 10;
+
 /// A batch also ends after this time, because all its commands see the time at which it began. The
 /// executor reads the clock only after scripts or much work.
 const BATCH_TIME: Duration = Duration::from_millis(2);
@@ -64,7 +69,7 @@ const IDLE: Duration = Duration::from_millis(200);
 const SERVING_BYTES: usize = 1 << 20;
 
 /// The stack of the executor. Lua needs as much as a thread has.
-pub(super) const STACK_BYTES: usize = 2 << 20;
+const STACK_BYTES: usize = 2 << 20;
 
 type Jobs = VecDeque<Box<dyn Task>>;
 
@@ -98,7 +103,6 @@ struct Executor<'a> {
 
 /// Executes jobs until the queue is closed.
 pub(super) fn run(group: &Group) {
-    let queue = &group.queue;
     let mut executor = Executor {
         group,
         replies: Replies::new(&group.liveness),
@@ -113,15 +117,31 @@ pub(super) fn run(group: &Group) {
         term: None,
     };
     let mut taken = Vec::new();
-    loop {
-        let received = match &executor.pipeline {
-            Some(_) => queue.recv_many_until(&mut taken, BATCH_JOBS.get(), time::now() + IDLE),
-            None => queue.recv_many(&mut taken, BATCH_JOBS.get()).map_err(|_| RecvTimeoutError::Closed),
+    run_stage(fiber, |_| executor.take_jobs(&mut taken));
+}
+
+pub(super) fn fiber() -> FiberBuilder {
+    FiberBuilder::new().name("executor").stack_size(STACK_BYTES)
+}
+
+fn size_of_batch(jobs: &Jobs) -> Batch {
+    let add = |(operations, bytes), head: &Head| (operations + head.operations, bytes + head.payload_bytes);
+    let (operations, bytes) = jobs.iter().map(|job| job.head()).fold((0, 0), add);
+    if operations >= LARGE_OPERATIONS || bytes >= LARGE_BYTES { Batch::Large } else { Batch::Small }
+}
+
+impl Executor<'_> {
+    /// Waits for jobs, and executes all that wait. `taken` is memory for them.
+    fn take_jobs(&mut self, taken: &mut Vec<Box<dyn Task>>) -> ControlFlow<(), Batch> {
+        let group = self.group;
+        let received = match &self.pipeline {
+            Some(_) => group.queue.recv_many_until(taken, BATCH_JOBS.get(), time::now() + IDLE),
+            None => group.queue.recv_many(taken, BATCH_JOBS.get()).map_err(|_| RecvTimeoutError::Closed),
         };
         match received {
             Ok(_) => {}
-            Err(RecvTimeoutError::Timeout) => executor.rest(),
-            Err(RecvTimeoutError::Closed) => return,
+            Err(RecvTimeoutError::Timeout) => self.rest(),
+            Err(RecvTimeoutError::Closed) => return ControlFlow::Break(()),
         }
         let is_idle = taken.is_empty();
         group.liveness.set_has_jobs(!is_idle);
@@ -131,18 +151,18 @@ pub(super) fn run(group: &Group) {
             taken.extract_if(.., |job| job.changes_keys()).for_each(|job| job.finish(Err(JobError::Again)));
         }
         let mut jobs = Jobs::from_iter(taken.drain(..));
+        let size = size_of_batch(&jobs);
         while let Some(deadline) = jobs.iter().map(|job| job.head().deadline).max() {
-            if let Err(error) = executor.batch(&mut jobs, deadline) {
+            if let Err(error) = self.batch(&mut jobs, deadline) {
                 group.liveness.note_refusal(&error);
                 jobs.drain(..).for_each(|job| job.finish(Err(JobError::Final(error.clone()))));
             }
         }
         group.liveness.set_has_jobs(false);
-        executor.continue_eviction(is_idle);
+        self.continue_eviction(is_idle);
+        ControlFlow::Continue(size)
     }
-}
 
-impl Executor<'_> {
     /// Ends the pipeline and frees its changes, if nothing builds on the pipeline any more.
     fn rest(&mut self) {
         let applied = self.group.store.summary().applied_index;

@@ -68,7 +68,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Spin, channel};
-use fiber_runtime::{FiberBuilder, time};
+use fiber_runtime::time;
 use kv_config::stored::Declared;
 use kv_process::background::Failures;
 use kv_process::runtime;
@@ -229,10 +229,7 @@ impl Group {
         kv_process::runtime::panics::fail_simulation_on_panic();
         runtime::start_reclaimer();
         let fibers: [(_, fn(&Group)); 8] = [
-            (
-                FiberBuilder::new().name("executor").stack_size(executor::STACK_BYTES).worker(runtime::HOME),
-                executor::run,
-            ),
+            (executor::fiber().worker(runtime::HOME), executor::run),
             (runtime::in_background("keep-time"), clock::keep_time),
             (runtime::in_background("budget"), budget::keep_current),
             (runtime::in_background("expiry"), expiry::remove_keys),

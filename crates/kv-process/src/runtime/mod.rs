@@ -2,7 +2,8 @@
 //!
 //! All writes pass the executor, the Raft owner and apply, one fiber each. They share the worker
 //! [`HOME`] with the connections of the peers, because waking a thread costs more than a small
-//! batch. Redis clients [join them](placement) until that worker is saturated.
+//! batch. Redis clients [join them](placement) until that worker is saturated. With large batches,
+//! the executor, apply and the writers to the peers [borrow workers](fiber_runtime::run_stage).
 
 pub mod date;
 pub mod panics;

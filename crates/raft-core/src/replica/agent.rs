@@ -27,15 +27,15 @@ use crate::members::step::{Loss, PEER_TIMEOUT, Service, Step};
 use crate::members::upkeep::{Upkeep, process};
 use crate::wal::{Disk, WalError, is_damage, is_full};
 
-use super::WORKER;
 use super::error::ReplicaError;
 use super::event::ReplicaEvent;
 use super::handle::Replica;
 use super::origin::Origin;
-use super::prepared::{Prepared, STACK_BYTES, part};
+use super::prepared::{Prepared, part};
 use super::repair::set_aside;
 use super::roster::Roster;
 use super::state_machine::StateMachine;
+use super::{STACK_BYTES, WORKER};
 
 /// How long a node may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);

@@ -4,17 +4,19 @@
 //! The state machine has its own thread. A worker would not be enough, because a server puts peer
 //! connections on any worker. The thread costs two switches for each batch, so kvserver, whose
 //! store is in memory, uses a worker. Entries are applied in groups of 32, or of 32 KiB, with a
-//! yield in between, so that heartbeats continue while a node replays its log.
+//! yield in between, so that heartbeats continue while a node replays its log. While batches are
+//! large, the fiber [borrows a spare worker](run_stage).
 
 use std::collections::VecDeque;
 use std::io;
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::sync::channel::{Receiver, RecvTimeoutError, Sender};
-use fiber_runtime::{offload, time};
+use fiber_runtime::{Batch, FiberBuilder, offload, run_stage, time};
 
 use crate::core::{EntryId, EntryKind, Index, Marks, Membership, NodeId, Run, SnapshotMeta};
 use crate::snapshot::SnapshotStore;
@@ -80,6 +82,14 @@ const BYTES_PER_SLICE: u64 = 32 << 10;
 /// then a state machine may have to keep the old state beside the new one.
 const BYTES_PER_SHOW: u64 = 64 << 10;
 
+/// The time between two yields on a spare worker. A yield after each slice would leave most of
+/// that worker to its other fibers.
+const TURN: Duration = Duration::from_millis(1);
+
+/// The entries, or their bytes, that make a [large batch](Batch::Large).
+const LARGE_ENTRIES: usize = 256;
+const LARGE_BYTES: usize = 128 << 10;
+
 /// Jobs taken from the queue at once.
 const MAX_GATHERED_JOBS: usize = 256;
 
@@ -113,6 +123,8 @@ pub(super) struct Apply<S: StateMachine, D: Disk> {
     pub(super) is_late: Arc<AtomicBool>,
     /// Whether the last snapshot could not be written.
     pub(super) is_missing: Arc<AtomicBool>,
+    /// Whether the fiber runs on a spare worker now.
+    pub(super) has_spare_worker: bool,
 }
 
 /// `Outputs` collects the results of a run, and reports that progress to the watchdog.
@@ -139,56 +151,74 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         if let Err(error) = self.apply_backlog(&mut machine, backlog) {
             return self.shared.fail(error);
         }
+        // A restore takes the state machine to another thread.
+        let mut held = Some(machine);
         let mut gathered = Vec::new();
         let mut upkeep_at = None;
         let mut allowance = Allowance::default();
-        while receive(jobs, &mut gathered, upkeep_at) {
+        run_stage(fiber, |has_spare_worker| {
+            if !receive(jobs, &mut gathered, upkeep_at) {
+                return Break(());
+            }
+            self.has_spare_worker = has_spare_worker;
+            let batch = size_of_batch(&gathered);
             for job in gathered.drain(..) {
+                // Remaining entries are applied after the next start.
                 if self.shared.is_stopping() {
-                    // Remaining entries are applied after the next start.
-                    return;
+                    return Break(());
                 }
-                match job {
-                    ApplyJob::Entries(_) if self.last.index < backlog_end => {}
-                    ApplyJob::Entries(entries) => match self.apply(&mut machine, entries) {
-                        Ok(()) => self.snapshot_if_due(&mut machine),
-                        Err(error) => return self.shared.fail(error),
-                    },
-                    ApplyJob::Expect(batches) => {
-                        batches.into_iter().for_each(|batch| self.waiting.expect(batch))
-                    }
-                    ApplyJob::KeepResults(client) => self.results.keep_for(client, self.last.index),
-                    ApplyJob::Claim(claim) => self.results.claim(claim),
-                    ApplyJob::Read { index, reply } => self.readers.add(index, reply),
-                    ApplyJob::Restore(meta) => match self.restore(machine, meta) {
-                        Ok(restored) => machine = restored,
-                        Err(error) => return self.shared.fail(error),
-                    },
-                    ApplyJob::Snapshot { is_needed } => {
-                        self.is_missing.fetch_or(is_needed, Ordering::SeqCst);
-                        self.snapshot(&mut machine);
-                    }
-                    ApplyJob::SnapshotForPeer(wanted) => {
-                        self.snapshot_for_peer(&mut machine, wanted, &mut allowance)
-                    }
-                    ApplyJob::Saved => {
-                        if self.shared.is_witness {
-                            self.note_fetched();
-                        }
-                        self.snapshot_if_due(&mut machine);
-                    }
+                if matches!(job, ApplyJob::Entries(_)) && self.last.index < backlog_end {
+                    continue;
+                }
+                if let Err(error) = self.carry_out(job, &mut held, &mut allowance) {
+                    self.shared.fail(error);
+                    return Break(());
                 }
             }
             self.results.answer(self.last.index);
             self.readers.wake(self.last.index);
             if upkeep_at.is_none_or(|at| at <= time::now()) {
-                upkeep_at = machine.upkeep().and_then(|pause| time::now().checked_add(pause));
+                let pause = held.as_mut().and_then(S::upkeep);
+                upkeep_at = pause.and_then(|pause| time::now().checked_add(pause));
             }
             fiber_runtime::yield_now();
             if self.shared.apply_is_full.swap(false, Ordering::SeqCst) {
                 self.shared.nudge();
             }
+            Continue(batch)
+        });
+    }
+
+    fn carry_out(
+        &mut self,
+        job: ApplyJob<S::Output>,
+        held: &mut Option<S>,
+        allowance: &mut Allowance,
+    ) -> Result<(), ReplicaError> {
+        let machine = held.as_mut().expect("only a failed restore loses the state machine");
+        match job {
+            ApplyJob::Entries(entries) => {
+                self.apply(machine, entries)?;
+                self.snapshot_if_due(machine);
+            }
+            ApplyJob::Expect(batches) => batches.into_iter().for_each(|batch| self.waiting.expect(batch)),
+            ApplyJob::KeepResults(client) => self.results.keep_for(client, self.last.index),
+            ApplyJob::Claim(claim) => self.results.claim(claim),
+            ApplyJob::Read { index, reply } => self.readers.add(index, reply),
+            ApplyJob::Restore(meta) => *held = held.take().map(|it| self.restore(it, meta)).transpose()?,
+            ApplyJob::Snapshot { is_needed } => {
+                self.is_missing.fetch_or(is_needed, Ordering::SeqCst);
+                self.snapshot(machine);
+            }
+            ApplyJob::SnapshotForPeer(wanted) => self.snapshot_for_peer(machine, wanted, allowance),
+            ApplyJob::Saved => {
+                if self.shared.is_witness {
+                    self.note_fetched();
+                }
+                self.snapshot_if_due(machine);
+            }
         }
+        Ok(())
     }
 
     fn apply_backlog(&mut self, machine: &mut S, backlog: Backlog<D>) -> Result<(), ReplicaError> {
@@ -227,6 +257,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         }
         let mut runs = VecDeque::from(runs);
         let mut shown_bytes = self.bytes_since;
+        let mut turn_end = self.has_spare_worker.then(|| time::now() + TURN);
         loop {
             let result = self.apply_slice(machine, &mut runs, leader);
             if result.is_err() || runs.is_empty() {
@@ -239,7 +270,10 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
             }
             // The owner may run on this worker. Thousands of entries at once, as after a restart,
             // would keep it from its ticks, and the cluster could lose its leader.
-            fiber_runtime::yield_now();
+            if turn_end.is_none_or(|end| end <= time::now()) {
+                fiber_runtime::yield_now();
+                turn_end = turn_end.map(|_| time::now() + TURN);
+            }
         }
     }
 
@@ -496,6 +530,17 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
     fn set_activity(&self, next: Activity) {
         self.shared.activity.lock(|activity| *activity = next);
     }
+}
+
+pub(super) fn fiber() -> FiberBuilder {
+    FiberBuilder::new().name("raft-apply").stack_size(super::STACK_BYTES)
+}
+
+fn size_of_batch<O>(jobs: &[ApplyJob<O>]) -> Batch {
+    let runs = jobs.iter().flat_map(|job| if let ApplyJob::Entries(runs) = job { &runs[..] } else { &[] });
+    let add = |(entries, bytes), run: &Run| (entries + run.len(), bytes + run.payload_bytes());
+    let (entries, bytes) = runs.fold((0, 0), add);
+    if entries >= LARGE_ENTRIES || bytes >= LARGE_BYTES { Batch::Large } else { Batch::Small }
 }
 
 /// Waits for jobs, but not beyond `deadline`. Returns false when the owner has ended.

@@ -135,6 +135,10 @@ mod rpc;
 /// heartbeat would wake two threads.
 const WORKER: usize = 0;
 
+/// Stack size of the fibers that run the core and the application's state machine. They are few, so
+/// they have as much as a thread, whatever the runtime gives to others.
+const STACK_BYTES: usize = 2 << 20;
+
 /// The worker of the apply fiber, in a runtime with at least [`MANY_WORKERS`].
 const APPLY_WORKER: usize = 1;
 

@@ -33,15 +33,11 @@ use super::shared::Shared;
 use super::snapshots::Receiving;
 use super::state_machine::StateMachine;
 use super::storage::{self, Storage};
-use super::{APPLY_WORKER, MANY_WORKERS, WORKER};
+use super::{APPLY_WORKER, MANY_WORKERS, STACK_BYTES, WORKER};
 
 /// Most writes in the queue of the log thread, and most jobs in that of the apply fiber; more wait
 /// with the owner.
 const MAX_QUEUED_JOBS: usize = 1024;
-
-/// Stack size of the fibers that run the core and the application's state machine. They are few, so
-/// they have as much as a thread, whatever the runtime gives to others.
-pub(super) const STACK_BYTES: usize = 2 << 20;
 
 /// Where the apply fiber runs.
 #[derive(Clone, Copy)]
@@ -173,7 +169,8 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
     }
 
     /// Runs the state machine on a worker of the caller's runtime, and not on a thread of its own.
-    /// With four or more workers, that is worker 1.
+    /// With four or more workers, that is worker 1. While batches are large, the state machine
+    /// [borrows a spare worker](fiber_runtime::run_stage).
     ///
     /// That can save two thread switches for each batch. But a method that holds its worker for an
     /// election timeout can delay heartbeats and cause an election.
@@ -333,6 +330,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             freeze_took: Duration::ZERO,
             is_late: Arc::new(AtomicBool::new(false)),
             is_missing: Arc::new(AtomicBool::new(false)),
+            has_spare_worker: false,
         };
         let work = part(shared, "apply", move || apply.run(machine, backlog, &apply_inbox));
         start_apply(work, applies_on)?;
@@ -424,7 +422,7 @@ fn start_log<D: Disk, O: Send + 'static>(
 }
 
 fn start_apply(work: impl FnOnce() + Send + 'static, thread: ApplyThread) -> Result<(), ReplicaError> {
-    let builder = FiberBuilder::new().name("raft-apply").stack_size(STACK_BYTES);
+    let builder = super::apply::fiber();
     let builder = match thread {
         ApplyThread::Own => {
             return builder.spawn_dedicated("raft-apply", work).map(drop).map_err(ReplicaError::Thread);
