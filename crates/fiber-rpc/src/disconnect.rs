@@ -7,6 +7,10 @@ use crate::frame::FrameError;
 use crate::handshake::Rejection;
 use crate::status::Status;
 
+/// The first bytes of HTTP/2. As a native frame they would announce a header of 80 bytes, which is
+/// longer than that of any greeting.
+pub(crate) const HTTP2_PREFACE: &[u8] = b"PRI ";
+
 /// Why a connection ended; part of the errors of calls as text, and of the logs.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Disconnect {
@@ -59,7 +63,7 @@ pub(crate) enum Disconnect {
 
 /// Guesses which protocol a peer speaks whose first bytes are not a frame; `None` without a guess.
 fn guess(first: &[u8]) -> Option<&'static str> {
-    const METHODS: [&[u8]; 7] = [b"GET ", b"POST", b"PUT ", b"HEAD", b"HTTP", b"OPTI", b"PRI "];
+    const METHODS: [&[u8]; 6] = [b"GET ", b"POST", b"PUT ", b"HEAD", b"HTTP", b"OPTI"];
     if first.starts_with(&[0x16, 3]) || first.starts_with(&[0x15, 3]) {
         Some("TLS")
     } else if METHODS.iter().any(|method| first.starts_with(method)) {

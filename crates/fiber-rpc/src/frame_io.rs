@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::{Batch, cache, time, yield_last, yield_now};
 
-use crate::disconnect::Disconnect;
+use crate::disconnect::{Disconnect, HTTP2_PREFACE};
 use crate::frame::{Decoded, Decoder, FrameError, FrameLimits, SendQueue};
 use crate::outbox::{Items, Outbox, Taken};
 use crate::transport::Transport;
@@ -191,6 +191,10 @@ impl FrameReader {
         if self.first.is_empty() {
             let seen = self.decoder.buffered();
             self.first.extend_from_slice(&seen[..seen.len().min(FIRST)]);
+            // A gRPC client waits for an answer before it has sent the bytes of a whole frame.
+            if self.first.starts_with(HTTP2_PREFACE) {
+                return Err(Disconnect::OtherProtocol("gRPC (HTTP/2)"));
+            }
         }
         match read {
             Ok(0) if self.decoder.is_in_message() => Err(Disconnect::EofInFrame),

@@ -55,6 +55,8 @@ struct Buffers {
     /// The reader, while it holds further bytes and waits until `input` is consumed.
     reader: Option<Fiber>,
     has_received: bool,
+    /// h2 has read bytes since it last had to wait.
+    is_reading: bool,
     output: Vec<u8>,
     /// The memory of the last writer, for the output beside the next one.
     spare: Vec<u8>,
@@ -258,16 +260,22 @@ impl Buffers {
 
 impl AsyncRead for Pipe {
     fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let (result, reader) = self.ends.buffers.lock(|buffers| {
+        let (result, reader, has_failed) = self.ends.buffers.lock(|buffers| {
             let unread = &buffers.input[buffers.consumed..];
             if unread.is_empty() {
-                return (buffers.blocked(), buffers.reader.take());
+                // An error makes h2 forget a GOAWAY, so the session first sees what the bytes said.
+                let result = if take(&mut buffers.is_reading) { Poll::Pending } else { buffers.blocked() };
+                return (result, buffers.reader.take(), buffers.failure.is_some());
             }
             let count = unread.len().min(into.remaining());
             into.put_slice(&unread[..count]);
             buffers.consumed += count;
-            (Poll::Ready(Ok(())), None)
+            buffers.is_reading = true;
+            (Poll::Ready(Ok(())), None, false)
         });
+        if has_failed && result.is_pending() {
+            self.ends.events.push(Event::Connection);
+        }
         reader.inspect(|reader| reader.unpark());
         result
     }

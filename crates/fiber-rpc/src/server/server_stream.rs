@@ -177,7 +177,7 @@ impl ServerStream for OpenStream {
         }
         let limit = self.connection.client().max_message;
         if payload.len() > limit {
-            let text = format!("a message of {} bytes exceeds the client's limit of {limit}", payload.len());
+            let text = format!("a message of {} bytes exceeds the limit of {limit}", payload.len());
             return Err(Status::invalid_argument(text));
         }
         let bytes = payload.len();

@@ -261,8 +261,8 @@ impl CallContext {
         &self.metadata
     }
 
-    /// Sends a name and its value back beside the reply, or at the end of a stream. A failed call
-    /// sends none back. A gRPC client finds them in the trailers.
+    /// Sends a name and its value back beside the reply, or at the end of a stream. A gRPC client
+    /// finds them in the trailers, also if the call fails. A channel gets none with a failure.
     pub fn reply_metadata(&self, name: impl Into<Bytes>, value: impl Into<Bytes>) {
         let (name, value) = (name.into(), value.into());
         self.reply.lock(|metadata| metadata.push(name, value));

@@ -52,6 +52,14 @@ impl Service for Talk {
                 cx.reply_metadata("text", "é");
                 Ok(payload)
             }
+            "fail_with_details" => {
+                if !payload.is_empty() {
+                    cx.reply_header("first", payload);
+                }
+                cx.reply_metadata("text", "é");
+                cx.reply_metadata("a", "0");
+                Err(Status::new(Code::NotFound, "see the details"))
+            }
             "who" => match cx.peer_identity().unwrap().names() {
                 [PeerName::Dns(name)] => Ok(name.clone().into()),
                 names => panic!("{names:?}"),
@@ -139,10 +147,12 @@ fn one_port_serves_both_protocols_through_one_dispatch() {
 }
 
 #[test]
-fn server_that_says_no_refuses_grpc() {
+fn server_that_says_no_refuses_grpc_at_once() {
     simulate(|| {
         let (server, _) = start(Server::builder().grpc(false));
+        let began = time::now();
         assert!(grpc(&server).call(ANY, "echo", Bytes::new(), soon()).unwrap_err().is_not_sent());
+        assert!(time::now() - began < millis(100) && server.stats().foreign == 1, "{:?}", server.stats());
         answers(&server);
     });
 }
@@ -511,7 +521,13 @@ fn reflection_lists_and_finds_what_has_a_schema_and_only_if_it_is_on() {
             let list = ask(&server, version, 7, "").unwrap();
             assert!(list.contains("grpc.health.v1.Health") && !list.contains(TALK), "{list}");
         }
-        for symbol in ["Health", "Health.Watch", "HealthCheckResponse.ServingStatus", "Health.Absent"] {
+        for symbol in [
+            "Health",
+            "Health.Watch",
+            "HealthCheckResponse.ServingStatus",
+            "HealthCheckResponse.SERVING",
+            "Health.Absent",
+        ] {
             let answer = ask(&server, "v1", 4, &format!("grpc.health.v1.{symbol}")).unwrap();
             assert_eq!(answer.contains("health.proto"), symbol != "Health.Absent", "{symbol}: {answer}");
         }

@@ -1,15 +1,17 @@
 //! Peers that send raw HTTP/2: bad clients of a server, and servers that fail a channel's calls.
 
 use std::io::{Read, Write};
+use std::net::Shutdown;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_rpc::{
     CallError, Caller, Channel, ChannelConfig, Code, Protocol, Request, Server, ServerHandle, ServerLimits,
-    Unknown,
+    Status, Unknown,
 };
 use fiber_runtime::net::{TcpListener, TcpStream};
+use fiber_runtime::sim::network;
 use fiber_runtime::{random, spawn, time};
 
 use crate::grpc::{TALK, grpc, start};
@@ -395,6 +397,55 @@ fn call_is_not_executed_only_if_http2_promises_that() {
         let error = answered_with(answer(END_STREAM, headers));
         assert!(error.status().unwrap().code() == Code::Unavailable && !error.is_not_executed(), "{error}");
     }
+}
+
+#[test]
+fn go_away_counts_even_if_the_server_closes_right_after_it() {
+    for is_in_flight in [false, true] {
+        simulate(|| {
+            network::set_latency(millis(1)..=millis(1));
+            let listener = TcpListener::bind(localhost()).unwrap();
+            let next = limited(ServerLimits::default());
+            let target = format!("{},{}", listener.local_addr().unwrap(), next.local_addr());
+            let channel = Channel::to(target.parse().unwrap(), speaking(Protocol::Grpc));
+            channel.connect();
+            let mut peer = Raw::server(&listener);
+            drop(listener);
+            let call = || channel.call_async(Request::new(ANY, "echo", "hello", soon()));
+            let early = is_in_flight.then(call);
+            time::sleep(millis(100));
+            peer.send(&frame(GO_AWAY, 0, 0, &[0; 8]));
+            peer.0.shutdown(Shutdown::Write).unwrap();
+            time::sleep(millis(2));
+            assert_eq!(early.unwrap_or_else(call).wait().unwrap().payload, "hello");
+        });
+    }
+}
+
+#[test]
+fn status_with_long_details_arrives() {
+    let details = block(&[("stack-trace", &*"v".repeat(100)); 100]);
+    let answer = [
+        frame(HEADERS, END_STREAM, 1, &block(&[(":status", "200")])),
+        frame(CONTINUATION, 0, 1, &details).repeat(20),
+        frame(CONTINUATION, END_HEADERS, 1, &block(&[("grpc-status", "5")])),
+    ];
+    assert_eq!(answered_with(answer.concat()), Status::new(Code::NotFound, "").into());
+}
+
+#[test]
+fn failure_carries_the_metadata_of_its_handler() {
+    simulate(|| {
+        let server = limited(ServerLimits::default());
+        // The status comes alone, or after headers.
+        for (payload, frames) in [("", 1), ("header", 2)] {
+            let mut peer = Raw::client(&server);
+            peer.send(&call(1, TALK, "fail_with_details", payload.as_bytes()));
+            let (_, trailers) = (0..frames).map(|_| peer.until(HEADERS).unwrap()).last().unwrap();
+            // "a: 0" in the Huffman code of HPACK.
+            assert!(trailers.windows(4).any(|it| it == [0x81, 0x1f, 0x81, 0x07]), "{trailers:x?}");
+        }
+    });
 }
 
 #[test]

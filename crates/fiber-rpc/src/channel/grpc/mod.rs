@@ -42,6 +42,10 @@ use crate::transport::Transport;
 /// The largest frame that is accepted.
 const MAX_FRAME: u32 = 256 << 10;
 
+/// Bytes of the headers or the trailers of a response. Servers put stack traces there, and h2
+/// loses the status above this limit. h2 also derives from it how many frames they may take.
+const MAX_HEADERS: u32 = 16 << 20;
+
 type H2 = h2::client::Connection<Pipe, Chunk>;
 
 /// A call that has no stream yet, and what its caller has sent meanwhile.
@@ -381,7 +385,7 @@ fn settings(config: &ChannelConfig) -> h2::client::Builder {
     builder
         .initial_max_send_streams(0)
         .enable_push(false)
-        .max_header_list_size(grpc::setting(config.frame.max_header))
+        .max_header_list_size(MAX_HEADERS)
         .initial_window_size(grpc::window(config.windows.stream))
         .initial_connection_window_size(grpc::window(config.windows.connection))
         .max_frame_size(MAX_FRAME)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto};
+use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 
 use crate::grpc::status;
 use crate::reflection::MethodKind;
@@ -95,7 +95,7 @@ impl Index {
             let scope = self.add_symbol(name, package, service.name());
             service.method.iter().for_each(|method| _ = self.add_symbol(name, &scope, method.name()));
         }
-        file.enum_type.iter().for_each(|it| _ = self.add_symbol(name, package, it.name()));
+        file.enum_type.iter().for_each(|it| self.add_enum(name, package, it));
         file.message_type.iter().for_each(|message| self.add_message(name, package, message));
         file.extension.iter().for_each(|field| self.add_field(name, package, field));
         self.files.insert(name.to_owned(), (encoded, file.dependency));
@@ -103,9 +103,15 @@ impl Index {
 
     fn add_message(&mut self, file: &str, scope: &str, message: &DescriptorProto) {
         let scope = self.add_symbol(file, scope, message.name());
-        message.enum_type.iter().for_each(|it| _ = self.add_symbol(file, &scope, it.name()));
+        message.enum_type.iter().for_each(|it| self.add_enum(file, &scope, it));
         message.nested_type.iter().for_each(|nested| self.add_message(file, &scope, nested));
         message.field.iter().chain(&message.extension).for_each(|field| self.add_field(file, &scope, field));
+    }
+
+    /// The values of an enum are in the scope of the enum, not inside it.
+    fn add_enum(&mut self, file: &str, scope: &str, it: &EnumDescriptorProto) {
+        self.add_symbol(file, scope, it.name());
+        it.value.iter().for_each(|value| _ = self.add_symbol(file, scope, value.name()));
     }
 
     fn add_field(&mut self, file: &str, scope: &str, field: &FieldDescriptorProto) {

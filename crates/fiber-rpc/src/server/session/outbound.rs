@@ -21,6 +21,9 @@ pub(in crate::server) enum Outbound {
     Failure {
         call_id: u64,
         status: Status,
+        /// Only gRPC sends it.
+        #[cfg_attr(not(feature = "grpc"), expect(dead_code))]
+        metadata: Metadata,
     },
     /// A message of a stream; its credit is spent.
     Message {
@@ -55,7 +58,7 @@ pub(in crate::server) enum Outbound {
 
 impl Outbound {
     pub(in crate::server) fn failure(call_id: u64, status: Status) -> Outbound {
-        Outbound::Failure { call_id, status }
+        Outbound::Failure { call_id, status, metadata: Metadata::new() }
     }
 
     /// Makes the answer to a call, compressed as wanted if that makes it smaller.
@@ -66,12 +69,12 @@ impl Outbound {
         wanted: Compression,
         cx: &mut CallContext,
     ) -> Outbound {
+        let metadata = std::mem::take(cx.reply.get_mut());
         match result {
             Ok(payload) => {
-                let metadata = std::mem::take(cx.reply.get_mut());
                 Outbound::Response { call_id, message: Message::packed(payload, wanted), metadata }
             }
-            Err(status) => Outbound::Failure { call_id, status },
+            Err(status) => Outbound::Failure { call_id, status, metadata },
         }
     }
 
@@ -119,7 +122,7 @@ impl Connection {
                 }
                 push_message(queue, header, message);
             }
-            Outbound::Failure { call_id, status } => {
+            Outbound::Failure { call_id, status, .. } => {
                 push_status(queue, header(Kind::Response, call_id), &status)
             }
             Outbound::Message { call_id, message } => {

@@ -22,17 +22,13 @@ use self::responses::Response;
 use self::unsent::Unsent;
 use super::Connection;
 use super::close::DRAIN_TIME;
-use crate::disconnect::Disconnect;
+use crate::disconnect::{Disconnect, HTTP2_PREFACE};
 use crate::flow::ConnectionFlow;
 use crate::grpc::{self, Chunk, Event, Events, Link, Pipe};
 use crate::handshake::{Peer, Windows};
 use crate::server::Shared;
 use crate::server::reserved::Reserved;
 use crate::transport::Transport;
-
-/// The first bytes of HTTP/2. As a native frame they would announce a header of 80 bytes, which is
-/// longer than that of any greeting.
-const PREFACE: &[u8] = b"PRI ";
 
 /// Streams that the peer may reset before their calls begin, between two checks of the timeouts.
 /// Each call that begins allows another. One more ends the connection.
@@ -87,10 +83,12 @@ impl Connection {
     pub(super) fn speaks_http2(&self, deadline: Instant) -> bool {
         match &self.stream {
             Transport::Plain(stream) => {
-                let mut first = [0; PREFACE.len()];
+                let mut first = [0; HTTP2_PREFACE.len()];
                 stream.set_read_deadline(Some(deadline));
                 // The native reader meets an error or the deadline again, and reports it.
-                stream.peek(&mut first).is_ok_and(|count| count > 0 && PREFACE.starts_with(&first[..count]))
+                stream
+                    .peek(&mut first)
+                    .is_ok_and(|count| count > 0 && HTTP2_PREFACE.starts_with(&first[..count]))
             }
             #[cfg(feature = "tls")]
             Transport::Tls(tls) => tls.has_negotiated(crate::tls::HTTP2),

@@ -102,7 +102,7 @@ impl Session<'_> {
             Ok(checked) => checked,
             Err(status) => {
                 self.count_refusal(service, method, &status);
-                return Response::new(respond, Default::default(), false).fail(&status, false);
+                return Response::new(respond, Default::default(), false).fail(&status);
             }
         };
         let Properties { deadline_us, encoding, trace_context, metadata } = properties;
@@ -334,7 +334,7 @@ impl Session<'_> {
                 name(&waiting.header.method_name),
                 &status,
             );
-            return exchange.response.fail(&status, false);
+            return exchange.response.fail(&status);
         }
         if let Some(stream) = self.connection.running.read(|running| running.stream(call_id)) {
             stream.fail(Status::new(status.code(), status.message().to_owned()));

@@ -4,6 +4,7 @@
 //! the reset also wakes the stream, which cancels its call.
 
 use std::mem::take;
+use std::slice;
 use std::task::Context;
 
 use bytes::Buf;
@@ -55,9 +56,9 @@ impl Session<'_> {
                 }
                 response.succeed(&metadata);
             }
-            Outbound::Failure { call_id, status } => {
+            Outbound::Failure { call_id, status, metadata } => {
                 if let Some(response) = self.take_response(call_id) {
-                    response.fail(&status, self.is_going_away);
+                    response.fail_with(&status, &metadata, self.is_going_away);
                 }
             }
             Outbound::Message { call_id, message } => {
@@ -110,7 +111,12 @@ impl Response {
     }
 
     /// Ends the call with a failure.
-    pub(super) fn fail(mut self, status: &Status, is_going_away: bool) {
+    pub(super) fn fail(self, status: &Status) {
+        self.fail_with(status, &Metadata::new(), false);
+    }
+
+    /// Ends the call with a failure, and with `metadata` in its trailers.
+    fn fail_with(mut self, status: &Status, metadata: &Metadata, is_going_away: bool) {
         let is_untouched = self.body.is_none() && self.metadata.is_empty();
         if is_going_away && is_untouched && status.is_turned_away() {
             // Clients of all libraries send such a call again, on their next connection.
@@ -118,15 +124,21 @@ impl Response {
         }
         let is_too_large = self.is_too_large && status.code() == Code::InvalidArgument;
         let shown = if is_too_large { Code::Overloaded } else { status.code() };
-        if is_untouched {
-            // Clients retry only a call whose status has come without separate headers.
-            let mut headers = headers::refusing();
-            status::write(status, shown, &mut headers);
-            let _ = self.respond.send_response(response(headers), true);
+        // Clients retry only a call whose status has come without separate headers.
+        let mut trailers = if is_untouched {
+            headers::refusing()
         } else {
             self.open();
-            let mut trailers = HeaderMap::new();
-            status::write(status, shown, &mut trailers);
+            HeaderMap::new()
+        };
+        status::write(status, shown, &mut trailers);
+        for entry in self.metadata.entries().iter().chain(metadata.entries()) {
+            // An entry that HTTP cannot carry must not hide the status.
+            let _ = headers::write_metadata(slice::from_ref(entry), &mut trailers);
+        }
+        if is_untouched {
+            let _ = self.respond.send_response(response(trailers), true);
+        } else {
             self.close(trailers);
         }
     }
@@ -144,7 +156,7 @@ impl Response {
         let mut write = |metadata: &Metadata| headers::write_metadata(metadata.entries(), &mut trailers);
         match write(&self.metadata).and_then(|()| write(metadata)) {
             Ok(()) => self.close(trailers),
-            Err(error) => self.fail(&Status::new(Code::Internal, error.to_string()), false),
+            Err(error) => self.fail(&Status::new(Code::Internal, error.to_string())),
         }
     }
 
