@@ -115,6 +115,21 @@ fn connect(
     let is_grpc = config.protocol != Protocol::Native;
     let (stream, peer) = Transport::connect(addresses, place.host(), config.tls.as_ref(), is_grpc, deadline)
         .inspect_err(|error| *refusal = tls_refusal(error))?;
+    open(shared, stream, place, peer, deadline, refusal)
+}
+
+/// Begins the channel's protocol. It is not inlined, because the TLS handshake before it needs most
+/// of the stack.
+#[inline(never)]
+fn open(
+    shared: &Arc<Shared>,
+    stream: Transport,
+    place: &Place,
+    peer: SocketAddr,
+    deadline: Instant,
+    refusal: &mut Option<Code>,
+) -> io::Result<Supervisor> {
+    let config = &shared.config;
     stream.set_write_timeout(Some(config.write_timeout))?;
     let opened = match config.protocol {
         Protocol::Native => open_native(shared, stream, place, peer, deadline),
@@ -150,9 +165,7 @@ enum NotOpened {
     Login(Status),
 }
 
-/// Greets, logs in, and starts the reader and the writer. It is not inlined, because the TLS
-/// handshake before it needs most of the stack.
-#[inline(never)]
+/// Greets, logs in, and starts the reader and the writer.
 fn open_native(
     shared: &Arc<Shared>,
     stream: Transport,
@@ -175,7 +188,6 @@ fn open_native(
 
 /// Starts the session of gRPC, waits for its handshake, and logs in through it.
 #[cfg(feature = "grpc")]
-#[inline(never)]
 fn open_grpc(
     shared: &Arc<Shared>,
     stream: Transport,
