@@ -33,7 +33,7 @@ impl Loans {
         Loans(Spin::new(vec![None; workers].into()))
     }
 
-    /// Lends the last free worker to a stage of the worker `own`. Programs fill the first ones first.
+    /// Lends the last free worker to a stage of the worker `own`. The first ones are the busiest.
     pub(crate) fn borrow(&self, own: usize, now: Instant) -> Option<Loan> {
         self.0.lock(|ends| {
             let is_free = |worker: &usize| *worker != own && ends[*worker].is_none_or(|end| end <= now);
