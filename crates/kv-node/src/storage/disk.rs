@@ -111,7 +111,7 @@ impl Disk for NodeDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.noted(to, self.space.volume().rename(from, to))?;
         if to.extension().is_some_and(|kind| kind == "snap") {
-            self.space.note_snapshot();
+            self.space.note_snapshot(to);
         }
         Ok(())
     }

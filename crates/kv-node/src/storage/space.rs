@@ -33,7 +33,7 @@ use super::volume::Volume;
 /// Name of the file in the directory of a node that keeps room for removals.
 const BALLAST: &str = "ballast";
 
-/// How long after a snapshot the log may take the last room, to record that snapshot.
+/// How long after a snapshot the log may take a part of the last room, to record that snapshot.
 const RECORDING_TIME: Duration = Duration::from_secs(2);
 
 /// The free space of a node's disk at the last check.
@@ -47,8 +47,8 @@ pub struct Space {
     is_refused: AtomicBool,
     /// See [`Space::asked_rate`]; 0 is no limit.
     asked_rate: AtomicU64,
-    /// When the file of a snapshot was last completed.
-    snapshot_at: Spin<Option<Instant>>,
+    /// When the file of a snapshot was last completed, and the bytes that were free then.
+    last_snapshot: Spin<Option<(Instant, u64)>>,
 }
 
 impl Space {
@@ -61,7 +61,7 @@ impl Space {
             is_scarce: AtomicBool::new(false),
             is_refused: AtomicBool::new(false),
             asked_rate: AtomicU64::new(0),
-            snapshot_at: Spin::new(None),
+            last_snapshot: Spin::new(None),
         }
     }
 
@@ -120,21 +120,23 @@ impl Space {
         self.volume.release(&dir.join(BALLAST));
     }
 
-    pub(super) fn note_snapshot(&self) {
-        let now = time::now();
-        self.snapshot_at.lock(|at| *at = Some(now));
+    /// Notes that the snapshot at `path` is complete. Blocks the thread.
+    pub(super) fn note_snapshot(&self, path: &Path) {
+        let room = path.parent().and_then(|dir| self.volume.free_and_total(dir).ok());
+        let noted = (time::now(), room.map_or(0, |(free, _)| free));
+        self.last_snapshot.lock(|last| *last = Some(noted));
     }
 
     /// Whether the log must ask [`Space::has_room_for_log`] before a file grows.
     pub(super) fn is_rationed(&self) -> bool {
-        (self.is_full() || self.is_refused.load(Ordering::Relaxed))
-            && self.snapshot_at.lock(|at| *at).is_none_or(|at| time::now() >= at + RECORDING_TIME)
+        self.is_full() || self.is_refused.load(Ordering::Relaxed)
     }
 
-    /// Whether the log in `dir` may grow by `bytes`. If it took the last room, not even the
-    /// snapshot of an empty store could free it. Blocks the thread.
+    /// Whether the log in `dir` may grow by `bytes`. Blocks the thread.
     pub(super) fn has_room_for_log(&self, dir: &Path, bytes: u64) -> bool {
-        let is_short = |(free, total)| free < bytes + needed_bytes(0, total) / 16;
+        let recent =
+            self.last_snapshot.lock(|last| *last).filter(|(at, _)| time::now() < *at + RECORDING_TIME);
+        let is_short = |(free, total)| free < bytes + last_room(total, recent.map(|(_, left)| left));
         !self.volume.free_and_total(dir).is_ok_and(is_short)
     }
 
@@ -165,6 +167,14 @@ impl Space {
     }
 }
 
+/// Returns the bytes that the log leaves free on a full disk of `total` bytes. Without them, not
+/// even the snapshot of an empty store could free the log. While the log records a snapshot that
+/// has `left` some room, it may take half of them: that snapshot may free nothing.
+fn last_room(total: u64, left: Option<u64>) -> u64 {
+    let room = needed_bytes(0, total) / 16;
+    left.map_or(room, |left| room.min(left) / 2)
+}
+
 /// Returns [`Volume::free_and_total`] for the directory of a node, and keeps its ballast. Blocks
 /// the thread.
 pub fn measure(space: &Space, dir: &Path, snapshot_bytes: u64) -> io::Result<(u64, u64)> {
@@ -190,6 +200,14 @@ mod tests {
             "the answer would change with every write"
         );
         assert!(space.note(100 << 20, 80 << 20) && !space.is_full());
+    }
+
+    #[test]
+    fn the_log_can_record_a_snapshot_but_never_takes_all_room() {
+        let total = 16 << 20;
+        assert_eq!(last_room(total, None), 128 << 10);
+        assert_eq!(last_room(total, Some(3 << 20)), 64 << 10);
+        assert_eq!(last_room(total, Some(60 << 10)), 30 << 10);
     }
 
     #[test]
