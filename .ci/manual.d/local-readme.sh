@@ -14,6 +14,9 @@ says hello redis-cli -p 21931 get greeting
 says hello redis-cli -c -p 31930 get greeting
 says 2193 redis-cli -p 22030 sentinel get-master-addr-by-name moon
 says hello target/release/kvserver ctl -f conf/test.conf get greeting
+says OK redis-cli -p 21930 set user:1 Ada
+target/release/kvserver ctl -f conf/test.conf changes --match 'user:*' --from copy --until-current >shown.txt
+shown ' changes ' shown.txt
 cargo run --release -p moon-bench --bin fiber_stress_test -- conf/test.conf 4 100 100 mixed --verify >shown.txt 2>&1
 shown fiber_stress_test shown.txt
 wait $hook
