@@ -1,39 +1,39 @@
 // Takes the picture of the README: two shards under load, after a failover. It runs for five
 // minutes, or for $SECONDS_OF_LOAD. See `.ci/steps/dashboard`.
+const fs = require("node:fs");
+const net = require("node:net");
+const os = require("node:os");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { launch, shows } = require("./browser.js");
-const { Cluster, connect } = require("./cluster.js");
+const { Cluster } = require("./cluster.js");
 
 const LOAD_MS = 1000 * (process.env.SECONDS_OF_LOAD ?? 300);
-const CLIENTS_PER_NODE = 4;
+const PIPELINE = 40;
 const KEYS = 50000;
 
-// Reads and writes until `until`, and connects again when its node is back.
+// Sends pipelines of reads or writes until `until`, and connects again when its node is back.
 async function load(node, until) {
-  while (Date.now() < until) {
-    try {
-      const call = await connect(node);
-      for (let round = 0; Date.now() < until; round++) {
-        const key = `user:${Math.floor(Math.random() * KEYS)}`;
-        await (round % 4 === 0 ? call("SET", key, "x".repeat(200)) : call("GET", key));
-        await sleep(2);
-      }
-      await call();
-    } catch {
-      await sleep(200);
-    }
+  let socket;
+  for (let round = 0; Date.now() < until; round++) {
+    if (!socket?.writable) socket = net.connect(node.resp, new URL(node.url).hostname).on("error", () => {}).resume();
+    const keys = Array.from({ length: PIPELINE }, () => `user:${Math.floor(Math.random() * KEYS)}`);
+    socket.write(keys.map(key => round % 4 === 0 ? `SET ${key} ${"x".repeat(200)}\r\n` : `GET ${key}\r\n`).join(""));
+    await sleep(100);
   }
+  socket?.destroy();
 }
 
 async function main(path) {
   const zones = ["a", "b", "c"].map((zone, id) => `node${id}zone=zone-${zone}`), shards = [], browser = await launch();
-  const settings = [...zones, "election_ms=1000", "cluster_port_offset=0", "max_memory=64MiB", "backup_dir=FOLDER/backups", "archive=FOLDER/archive"];
+  // All shards need the same archive.
+  const shared = fs.mkdtempSync(`${os.tmpdir()}/dashboard-`);
+  const settings = [...zones, "election_ms=1000", "cluster_port_offset=0", "max_memory=64MiB", "backup_dir=FOLDER/backups", `archive=${shared}/archive`];
   try {
     for (const name of ["moon", "moon-1"]) shards.push(await Cluster.start(process.env.KVSERVER, 3, [`cluster=${name}`, ...settings]));
     const [first, second] = shards;
     await first.shardWith(second);
     const until = Date.now() + LOAD_MS, nodes = shards.flatMap(shard => shard.nodes);
-    const clients = nodes.flatMap(node => Array.from({ length: CLIENTS_PER_NODE }, () => load(node, until + 10000)));
+    const clients = nodes.map(node => load(node, until + 10000));
     await sleep(LOAD_MS / 2);
     const leader = await second.leader();
     await second.kill(leader);
@@ -47,6 +47,7 @@ async function main(path) {
     await Promise.all(clients);
   } finally {
     await Promise.all([browser.close(), ...shards.map(shard => shard.stop())]);
+    fs.rmSync(shared, { recursive: true });
   }
 }
 
