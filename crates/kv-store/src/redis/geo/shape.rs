@@ -204,7 +204,9 @@ impl Shape {
         let east = degrees(self.east / EARTH / (centre.latitude.abs() + north).to_radians().cos());
         let bounds = [(centre.longitude, east), (centre.latitude, north)]
             .map(|(middle, reach)| [middle - reach, middle + reach]);
-        (bounds, if self.is_box { self.east.hypot(self.north) } else { self.east })
+        // `hypot` would need glibc 2.35.
+        let diagonal = (self.east * self.east + self.north * self.north).sqrt();
+        (bounds, if self.is_box { diagonal } else { self.east })
     }
 }
 
