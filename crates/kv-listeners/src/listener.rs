@@ -478,6 +478,8 @@ impl<T: Send + Sync + 'static> Listener<T> {
             return self.refuse(&stream, tls.is_some());
         }
         let Ok(local) = (if is_tcp { stream.local_addr() } else { socket.local_addr() }) else { return };
+        // A listener on `::` shows IPv4 addresses as `::ffff:192.0.2.1`.
+        let [peer, local] = [peer, local].map(|it| SocketAddr::new(it.ip().to_canonical(), it.port()));
         let _ = stream.set_nodelay(true); // without it the connection works, only slower
         if let Some(idle) = self.options.keepalive {
             // The kernel counts whole seconds. A socket that refuses is at its end already.

@@ -1,11 +1,14 @@
 //! The addresses on which a node listens. Its own name may have to be looked up first.
 
 use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use fiber_runtime::{FiberBuilder, time};
 use kv_config::{Config, NodeAddresses, look_up};
 use kv_node::error::NodeError;
+use rustix::io::Errno;
+use rustix::net::{AddressFamily, SocketType, socket};
 
 /// How long a node retries a failed lookup of its own name. A slow lookup is never cut short.
 const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(10);
@@ -20,6 +23,10 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub(super) fn listen_addresses(config: &Config, id: u64) -> Result<NodeAddresses, NodeError> {
     let mut addresses = config.nodes[&id];
     addresses.resp.take_if(|_| config.is_witness(id));
+    let all = [Some(&mut addresses.rpc), addresses.resp.as_mut(), addresses.http.as_mut()];
+    for address in all.into_iter().flatten().filter(|it| it.ip() == Ipv6Addr::UNSPECIFIED && lacks_ipv6()) {
+        address.set_ip(Ipv4Addr::UNSPECIFIED.into());
+    }
     let Some(own) = config.settings.advertised.get(&id).filter(|own| own.is_listened_on) else {
         return Ok(addresses);
     };
@@ -69,4 +76,10 @@ pub(super) fn listen_addresses(config: &Config, id: u64) -> Result<NodeAddresses
         }
     }
     Ok(addresses)
+}
+
+/// Whether the kernel has no IPv6. `::` stands for all addresses of both families, so it is
+/// `0.0.0.0` there.
+fn lacks_ipv6() -> bool {
+    socket(AddressFamily::INET6, SocketType::STREAM, None).is_err_and(|error| error == Errno::AFNOSUPPORT)
 }
