@@ -203,6 +203,8 @@ settings! {
         "How long a graceful shutdown (SIGTERM or SIGINT) waits for requests in flight.";
     drain_ms: Duration = "6000", "milliseconds, 0 to 600000", milliseconds(0, 600_000),
         "How long a node sends its Redis clients to other nodes before a graceful shutdown begins. It is not ready meanwhile, and still serves. Make it longer than your load balancer needs to notice that. It applies with strict_ports, or if the cluster has Sentinel clients.";
+    stop_guard: Option<String> = "", "host name, none for no wait", optional,
+        "After SIGTERM or SIGINT, the node serves on while the majority needs it and this name resolves. It does not wait if no majority is up, or if all nodes get a signal and none is a witness.";
     snapshot_log_bytes: usize = "64MiB", "bytes, 64KiB to 64GiB", bytes(64 << 10, 64 << 30),
         "A snapshot is taken, and the log before it removed, when commands of this size have been logged, but not before the log is as large as the last snapshot. While the data is small, that happens earlier: when they are eight times as many as the data has, but at least 8 MiB. Smaller saves disk space and makes restarts faster, larger writes fewer snapshots. A node needs a disk of about four times its data, four times this value, and 64 MiB. When less is free than the next snapshot needs, it refuses writes that add data.";
     snapshot_replay_ms: Duration = "0", "milliseconds, 0 to 86400000", milliseconds(0, 86_400_000),

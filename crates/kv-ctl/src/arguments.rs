@@ -223,6 +223,9 @@ pub(crate) enum Command {
         /// is that of the last verdict
         #[arg(long, value_name = "TIME", value_parser = duration)]
         wait: Option<Duration>,
+        /// Report only whether the nodes at the given addresses are ready, as /readyz does
+        #[arg(long, conflicts_with = "wait")]
+        ready: bool,
     },
     /// Show throughput, latency, clients, CPU and memory of each node live; q quits
     Top {

@@ -10,10 +10,11 @@ use kv_archive::calls::{BASE, Order, call};
 use kv_client::RuntimeClerk;
 use kv_config::{Config, is_address, look_up, node_lines};
 use kv_node::peers::full_status::FullStatus;
+use kv_node::status::IS_READY;
 use kv_node::verdict::Vitals;
 use kv_protocol::command::Health;
 use kv_protocol::wire::hot_keys::KeyTotals;
-use kv_protocol::wire::proto::MemberEntry;
+use kv_protocol::wire::proto::{ClientsRequest, KvClientsClient, MemberEntry};
 use kv_protocol::wire::shards::Report;
 
 /// How long a port may take to show what it is for.
@@ -160,6 +161,17 @@ impl Endpoint {
             .iter()
             .flatten()
             .find_map(|&address| clerk.run(move |clerk| clerk.members_at(address)).ok())
+    }
+
+    /// Returns why the node is not ready, or does not answer.
+    pub(crate) fn ready(&self, clerk: &RuntimeClerk, timeout: Duration) -> Result<(), String> {
+        let address = self.found.as_ref().map_err(String::clone)?[0];
+        let answer = clerk.run(move |clerk| {
+            let request = ClientsRequest { words: vec![IS_READY.into()] };
+            KvClientsClient::new(clerk.channel_to(address)).ask(&request, time::now() + timeout)
+        });
+        let reason = answer.map_err(|error| error.to_string())?.lines;
+        if reason.is_empty() { Ok(()) } else { Err(format!("{} is not ready: {reason}", self.address)) }
     }
 
     /// The node's report on all shards, or why there is none.

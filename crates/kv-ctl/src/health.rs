@@ -3,15 +3,16 @@
 
 use std::time::{Duration, Instant};
 
-use kv_node::verdict::{Facts, NodeFacts, ShardFacts, State, Verdict, judge};
+use kv_node::verdict::{Facts, NodeFacts, Refusal, ShardFacts, State, Verdict, judge};
 use kv_protocol::command::Health;
 use kv_protocol::slots::FIRST_SHARD;
 use kv_protocol::wire::shards::Listed;
 use kv_transfer::say;
 
+use crate::endpoints::Endpoint;
 use crate::output::Output;
 use crate::survey::{Look, Survey, Surveys};
-use crate::{FAILED, OK, Session, causes};
+use crate::{CtlError, FAILED, OK, Session, causes};
 
 /// Exit status: the store serves requests, and has a problem.
 const DEGRADED: u8 = 4;
@@ -38,7 +39,21 @@ pub(crate) fn run(session: &Session, wait: Duration) -> u8 {
     }
 }
 
+/// Fails unless each node at the given addresses is ready.
+pub(crate) fn ready(session: &Session) -> Result<u8, CtlError> {
+    let ask = |endpoint: &Endpoint| endpoint.ready(&session.clerk, session.timeout);
+    session.endpoints.iter().try_for_each(ask).map_err(CtlError::Start)?;
+    Ok(OK)
+}
+
 fn show(output: &Output, surveys: &Surveys, verdict: &Verdict) -> u8 {
+    // Nodes that refuse this program may well serve others.
+    let errors: Option<Vec<_>> = surveys.nodes().map(|look| look.status.as_ref().err()).collect();
+    let is_login = |error: &&String| matches!(causes::of_refusal(error), Some(Refusal::Login(_)));
+    if let Some(refusal) = errors.into_iter().flatten().find(is_login) {
+        output.error("login", &format!("the health is not known, because the nodes refuse kvctl: {refusal}"));
+        return FAILED;
+    }
     if output.is_json() {
         output.line(serde_json::json!(verdict).to_string().as_bytes());
     } else {

@@ -179,7 +179,7 @@ impl Session {
         let is_default = named.is_none();
         let waits = !matches!(
             arguments.command,
-            Command::Status | Command::Top { .. } | Command::Health { wait: None }
+            Command::Status | Command::Top { .. } | Command::Health { wait: None, .. }
         );
         let endpoints = named.unwrap_or_else(|| endpoints::local(waits));
         if tls.is_none()
@@ -316,7 +316,8 @@ impl Session {
                     FAILED
                 })
             }
-            Command::Health { wait } => Ok(health::run(self, wait.unwrap_or_default())),
+            Command::Health { ready: true, .. } => health::ready(self),
+            Command::Health { wait, .. } => Ok(health::run(self, wait.unwrap_or_default())),
             Command::Member { action } => members::run(self, action),
             Command::Shard { action } => shards::run(self, action),
             Command::Transfer { node, .. } => members::transfer(self, *node),

@@ -34,6 +34,10 @@ use crate::verdict::Vitals;
 use flushes::Flushes;
 pub use redis_replicas::RedisReplicas;
 
+/// The question of `KvClients` whether a node is ready. The answer's `lines` has the reason if it
+/// is not, and its `count` is 1 if the node waits for its turn to stop.
+pub const IS_READY: &str = "is-ready";
+
 pub struct StatusReporter {
     pub config: Arc<Config>,
     pub metrics: Arc<Registry>,

@@ -27,6 +27,7 @@ mod signals;
 mod sizing;
 mod sockets;
 mod startup;
+mod stop_guard;
 mod supervisor;
 
 #[cfg(feature = "sim")]
@@ -57,6 +58,7 @@ use kv_node::error::NodeError;
 use kv_node::storage::volume::Volume;
 use raft_core::core::NodeId;
 
+use crate::service::clients::Leaving;
 use crate::uploads::archiver::Archiver;
 use crate::uploads::backups::Backups;
 use crate::uploads::buckets::open_buckets;
@@ -70,6 +72,7 @@ pub struct Node {
     reports: Reports,
     upkeep: Upkeep,
     services: Services,
+    leaving: Arc<Leaving>,
 }
 
 impl Deref for Node {
@@ -106,7 +109,7 @@ impl Node {
         let reports = Reports::new(&base, &requests, &owners, addresses);
         let upkeep = Upkeep::new(&base, &requests, &owners, &reports, options, (backups, archive));
         let services = Services::new(&base, &requests, &owners, &reports, &upkeep);
-        Ok(Node { base, requests, owners, reports, upkeep, services })
+        Ok(Node { base, requests, owners, reports, upkeep, services, leaving: Arc::default() })
     }
 
     /// Starts the background fibers of the parts. They end after [`Node::begin_stop`].

@@ -108,6 +108,8 @@ pub(super) fn start_on(
         renames: node.config.settings.rename_commands.clone(),
         listener: resp.as_ref().map(|(handle, _)| handle.clone()),
         auth: Arc::clone(&node.requests.auth),
+        node: Arc::clone(&node.services.api),
+        leaving: Arc::clone(&node.leaving),
     };
     let rpc = open_rpc(addresses.rpc, &node, &replica, clients, limits, tls.as_ref());
     let rpc = match rpc {

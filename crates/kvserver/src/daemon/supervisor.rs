@@ -16,7 +16,7 @@ use super::options::Options;
 use super::reload::Reload;
 use super::repair::repair;
 use super::running::Running;
-use super::{Node, manager};
+use super::{Node, manager, stop_guard};
 
 /// Events that wait for the supervisor. Further ones are dropped: the node is stopping already.
 pub(super) const MAX_EVENTS: usize = 4;
@@ -75,6 +75,9 @@ pub(super) fn supervise(
         Stop::Command => tracing::info!("stopping: a client has sent SHUTDOWN"),
         Stop::Refused(error) => tracing::error!(%error, "stopping"),
         Stop::Failed(error) => tracing::error!(%error, "stopping: the replica cannot go on"),
+    }
+    if let (Stop::Signal(_), Some(running)) = (&reason, &running) {
+        stop_guard::await_turn(&running.node, |length| events.recv_until(time::now() + length).is_err());
     }
     let is_graceful = matches!(reason, Stop::Signal(_) | Stop::InputClosed | Stop::Command);
     if is_graceful && let Some(running) = &running {

@@ -18,6 +18,7 @@ mod programs;
 mod requests;
 mod scripts;
 mod starts;
+mod stops;
 mod tls;
 mod traces;
 mod users;

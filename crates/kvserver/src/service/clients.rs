@@ -1,11 +1,14 @@
 //! `ClientsService`: answers what other nodes and `kvctl top` ask about the Redis clients of this
-//! node.
+//! node, and whether it is ready for them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use fiber_rpc::{CallContext, Dispatch, Status};
+use kv_listeners::api::NodeApi;
 use kv_listeners::resp::ServerHandle;
 use kv_node::auth::users::Auth;
+use kv_node::status::IS_READY;
 use kv_protocol::wire::hot_keys::TOP;
 use kv_protocol::wire::proto::{ClientsRequest, ClientsResponse, KvClients};
 use kv_store::redis::renames::Renames;
@@ -18,6 +21,17 @@ pub(crate) struct ClientsService {
     pub(crate) listener: Option<ServerHandle>,
     pub(crate) auth: Arc<Auth>,
     pub(crate) renames: Renames,
+    pub(crate) node: Arc<NodeApi>,
+    pub(crate) leaving: Arc<Leaving>,
+}
+
+/// How far a node with `stop_guard` is on the way to its stop.
+#[derive(Default)]
+pub(crate) struct Leaving {
+    /// It has got a signal.
+    pub(crate) is_asked: AtomicBool,
+    /// It claims the turn to stop, or has it.
+    pub(crate) claims: AtomicBool,
 }
 
 impl KvClients for ClientsService {
@@ -31,6 +45,11 @@ impl KvClients for ClientsService {
                 count: keys.len() as u64,
                 lines: serde_json::json!(keys).to_string(),
             });
+        }
+        if request.words == [IS_READY] {
+            let claim = self.leaving.claims.load(SeqCst).then(|| "node is stopping".to_owned());
+            let lines = claim.or_else(|| self.node.ready().err()).unwrap_or_default();
+            return Ok(ClientsResponse { count: self.leaving.is_asked.load(SeqCst).into(), lines });
         }
         if rights.is_some() {
             return Err(gate::denied("this method needs the cluster secret".to_owned()));

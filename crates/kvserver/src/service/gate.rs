@@ -73,6 +73,7 @@ const AT_WITNESSES: &[&str] = &[
     "KvMeeting",
     "KvLineage",
     "KvClock",
+    "KvClients",
     "KvHistory",
     "KvDrift",
     "KvHealth",

@@ -81,3 +81,34 @@ fn a_dead_member_is_down_everywhere() {
     assert_eq!(reply(resp[0], "WAIT 1 1"), ":0\r\n");
     assert_eq!(reply(resp[0], "CLUSTER SLOTS"), "*0\r\n");
 }
+
+#[test]
+fn health_gives_no_verdict_on_nodes_that_refuse_its_login() {
+    let (fixture, ports) = Fixture::with_listeners("password=a\n");
+    let _node = fixture.start_quietly("0");
+    fixture.wait_until_served();
+    let endpoint = format!("127.0.0.1:{}", ports.rpc);
+    let output = Command::new(kvctl_path()).args(["-e", &endpoint, "health"]).output().unwrap();
+    assert_fails(&output, 1, "the health is not known");
+    assert!(output.stdout.is_empty(), "{}", text(&output));
+}
+
+#[test]
+fn health_reports_whether_one_node_is_ready() {
+    let fixture = Fixture::new(2, "");
+    let _first = fixture.start_quietly("0");
+    let ready = || fixture.kvctl(&["health", "--ready"]);
+    wait_until("a reason", || text(&ready()).contains("is not ready: "));
+    assert_fails(&ready(), 1, "is not ready: ");
+    let _second = fixture.start_quietly("1");
+    wait_for_success(ready);
+}
+
+#[test]
+fn a_node_on_all_addresses_shows_its_ipv4_clients_as_such() {
+    let (fixture, ports) = Fixture::with_listeners("node0listen=::\nrpc_plaintext=anywhere\n");
+    let _node = fixture.start_quietly("0");
+    fixture.wait_until_served();
+    let client = reply(ports.resp, "CLIENT INFO");
+    assert!(client.contains(" addr=127.0.0.1:") && client.contains(" laddr=127.0.0.1:"), "{client}");
+}
