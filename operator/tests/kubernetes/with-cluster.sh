@@ -54,6 +54,8 @@ image() {
     [ ! -e "$root/usr/bin/kvserver" ] || ln -s kvserver "$root/usr/bin/kvctl"
     install -d -m 1777 "$root/data" "$root/tmp"
     for library in $(ldd "$@" | grep -oE '/[^ ]+\.so[^ ]*' | sort -u); do install -D "$library" "$root$library"; done
+    # The loader finds libraries outside its own folders, such as those of a newer GCC, only with this file.
+    install -D -m 644 /etc/ld.so.cache "$root/etc/ld.so.cache"
     mkdir "$root.parts"
     tar -C "$root" -cf "$root.parts/layer.tar" .
     printf '{"architecture":"%s","os":"linux","config":{"Entrypoint":["/usr/bin/%s"],"User":"%s","Env":["PATH=/usr/bin"]},
