@@ -276,7 +276,7 @@ tests:
       - {series: 'kv_raft_peer_up{job="kvserver", instance="b", peer="0"}', values: "_ _ 0x7"}
     promql_expr_test:
       - eval_time: 2m
-        expr: &firing count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        expr: &firing count by (alertname, severity, instance) (ALERTS{alertstate="firing", alertname!="KvStoreGone"})
       - eval_time: 9m
         expr: *firing
         exp_samples:
@@ -389,6 +389,37 @@ tests:
           - {labels: '{alertname="KvShardDown", severity="critical"}', value: 1}
           - {labels: '{alertname="KvNodeDown", severity="warning", instance="a"}', value: 1}
           - {labels: '{alertname="KvNodeDown", severity="warning", instance="b"}', value: 1}
+
+  # All targets of the store `shop` vanish after minute 2, and those of `cache` after minute 10. Shard 1 of `cache` is removed earlier.
+  # Most other tests have no series `up`, so they leave this alert out.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x2 stale"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="cache", cluster_id="b2", shard="0"}', values: "1x10 stale"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="c", cluster="cache", cluster_id="b2", shard="1"}', values: "1 stale"}
+      - {series: 'up{job="kvserver", instance="a"}', values: "1x2 stale"}
+      - {series: 'up{job="kvserver", instance="b"}', values: "1x10 stale"}
+      - {series: 'up{job="kvserver", instance="c"}', values: "1 stale"}
+    promql_expr_test:
+      - eval_time: 4m
+        expr: &critical count by (alertname, cluster) (ALERTS{alertstate="firing", severity="critical"})
+      - eval_time: 9m
+        expr: *critical
+        exp_samples:
+          - {labels: '{alertname="KvStoreGone", cluster="shop"}', value: 1}
+      - eval_time: 15m
+        expr: *critical
+        exp_samples:
+          - {labels: '{alertname="KvStoreGone", cluster="shop"}', value: 1}
+          - {labels: '{alertname="KvStoreGone", cluster="cache"}', value: 1}
+
+  # No node has ever had an address.
+  - interval: 1m
+    promql_expr_test:
+      - eval_time: 3m
+        expr: *critical
+        exp_samples:
+          - {labels: '{alertname="KvStoreGone"}', value: 1}
 
   # A CA certificate expires in minute 5. Prometheus then rejects node b. Node c was removed before, and node d has a year left.
   - interval: 1m

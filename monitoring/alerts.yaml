@@ -19,6 +19,18 @@ groups:
         annotations:
           summary: "No node of shard {{ $labels.shard }} of {{ $labels.cluster }} answers"
 
+      - alert: KvStoreGone
+        # A pod that cannot start has no address, so it has no `up`. Beside other stores of the job, a store is missed for a day.
+        expr: |
+          max by (job, cluster) (last_over_time(kv_cluster_member_info[1d]))
+            unless max by (job, cluster) (last_over_time(kv_cluster_member_info[1d]) and on (job, instance) up)
+            or on (job) absent(up{job="kvserver"})
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus finds no node of {{ if $labels.cluster }}{{ $labels.cluster }}{{ else }}the store{{ end }}"
+          description: "On Kubernetes, `kubectl describe pod` says why no pod starts. If you have deleted the store, silence this alert."
+
       - alert: KvNoLeader
         # Nodes that have not formed or opened their cluster name none.
         expr: |
