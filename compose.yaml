@@ -1,7 +1,7 @@
 # Three nodes of Moon: `docker compose up --wait`. docs/start/helm-and-compose.md describes this file.
 # Clients on the host connect to 127.0.0.1 at the ports 6379 to 6381, and clients in other containers to moon:6379.
 # MOON_PASSWORD sets a password without single quotes and commas, and MOON_IMAGE names another image.
-name: moon
+# The project has the name of this folder, or that of COMPOSE_PROJECT_NAME. Its containers and volumes begin with that name.
 
 x-node: &node
   # `packaging/build redis` builds this image. It has redis-cli, and wget for the health check.
@@ -25,6 +25,8 @@ x-node: &node
     KVSERVER_PASSWORD: "'${MOON_PASSWORD:-}'"
     # With a password, the nodes log in to each other with this secret.
     KVSERVER_CLUSTER_SECRET: "'${MOON_PASSWORD:+cluster-secret-of-${MOON_PASSWORD}}'"
+    # For kvctl in these containers.
+    KVCTL_PASSWORD: ${MOON_PASSWORD:-}
     # Without a password, all containers of the network may read and write.
     KVSERVER_PROTECTED_MODE: "off"
     KVSERVER_RPC_PLAINTEXT: anywhere

@@ -3,9 +3,12 @@
 import contextlib
 import json
 import os
+import shutil
 import subprocess
+import tempfile
 import time
 from functools import partial
+from pathlib import Path
 
 from load import Redis, Refused
 from writes import no_failed_write
@@ -45,7 +48,12 @@ def write_after_failover() -> None:
 
 def main() -> None:
     image = run("docker", "load", "--quiet", "--input=image.tar").split()[-1]
-    in_container = partial(run, "docker", "run", "--rm", "--network=moon_default", image)
+    folders = Path(tempfile.mkdtemp())
+    for name in ("shop", "copy"):
+        (folders / name).mkdir()
+        shutil.copy("compose.yaml", folders / name)
+    os.chdir(folders / "shop")
+    in_container = partial(run, "docker", "run", "--rm", "--network=shop_default", image)
     compose("up", "--wait")
     assert [container["Health"] for container in containers()] == ["healthy"] * 3
     assert connect().call("SET", "greeting", "hello") == "OK"
@@ -75,9 +83,18 @@ def main() -> None:
     assert connect().call("MGET", "greeting", "killed") == ["hello", "yes"]
     assert "NOAUTH" in in_container("sh", "-c", "redis-cli -h moon get greeting 2>&1 || true")
     assert "secret" in in_container("sh", "-c", "! kvctl -e moon-0:21920 get greeting 2>&1")
-    assert compose("exec", "-T", "--env=KVCTL_PASSWORD=secret1", "moon-0", "kvctl", "--user=default", "get", "greeting") == "hello"
-    compose("down", "--volumes")
+    assert compose("exec", "-T", "moon-0", "kvctl", "get", "greeting") == "hello"
+    assert compose("exec", "-T", "moon-0", "kvctl", "health", "--wait=60s").startswith("healthy: 3 of 3")
     print("compose: the volumes keep the data, and a password protects the Redis port and the peer port")
+
+    ids = [container["ID"] for container in containers()]
+    copy = partial(compose, f"--file={folders}/copy/compose.yaml")
+    copy("create")
+    copy("down", "--volumes")
+    assert [container["ID"] for container in containers()] == ids
+    assert connect().call("GET", "greeting") == "hello"
+    compose("down", "--volumes")
+    print("compose: a copy in another folder has containers and volumes of its own")
 
 
 if __name__ == "__main__":
