@@ -78,7 +78,7 @@ pub fn config_map(cluster: &Cluster<'_>, shard: ShardId, entry: &Entry) -> Confi
     };
     for node in 0..entry.size {
         conf += &format!(
-            "\nnode{node}ip={}\nnode{node}listen=0.0.0.0\nnode{node}port={PEER_PORT}\nnode{node}resp={REDIS_PORT}\n\
+            "\nnode{node}ip={}\nnode{node}listen=::\nnode{node}port={PEER_PORT}\nnode{node}resp={REDIS_PORT}\n\
              node{node}http={HTTP_PORT}\n",
             cluster.host(shard, node)
         );

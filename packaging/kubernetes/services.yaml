@@ -44,3 +44,15 @@ spec:
     - name: redis-sentinel
       port: 26379
       targetPort: redis-sentinel
+---
+# While this name resolves, no node stops if the majority needs it. Delete it to let a waiting node stop anyway.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kvserver-guard
+  labels:
+    app.kubernetes.io/name: kvserver
+spec:
+  ports:
+    - name: unused
+      port: 21920

@@ -10,6 +10,8 @@ spec:
   serviceName: kvserver
   # A new cluster forms when all of its nodes run.
   podManagementPolicy: Parallel
+  # The Service and the other nodes find a restarted node before the next one stops.
+  minReadySeconds: 3
   selector:
     matchLabels:
       app.kubernetes.io/name: kvserver
@@ -20,8 +22,8 @@ spec:
     spec:
       # Their variables would be read as keys of the conf file.
       enableServiceLinks: false
-      # Time for running requests, the hand-over and the last write of the log.
-      terminationGracePeriodSeconds: 30
+      # A node waits with its stop while the majority needs it, so Kubernetes must not kill it meanwhile. This is a year.
+      terminationGracePeriodSeconds: 31536000
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -57,7 +59,7 @@ spec:
             - --set=node$(NODE)port=21920
             - --set=node$(NODE)resp=21930
             - --set=node$(NODE)http=21940
-            - --set=node$(NODE)listen=0.0.0.0
+            - "--set=node$(NODE)listen=::"
           env:
             - name: NAMESPACE
               valueFrom:
@@ -70,6 +72,8 @@ spec:
               value: kvserver-1.kvserver.$(NAMESPACE).svc
             - name: KVSERVER_NODE2IP
               value: kvserver-2.kvserver.$(NAMESPACE).svc
+            - name: KVSERVER_STOP_GUARD
+              value: kvserver-guard.$(NAMESPACE).svc
             # The second one is for kvctl in this container.
             - name: KVSERVER_CLUSTER_SECRET_FILE
               value: /cluster/secret
@@ -107,6 +111,7 @@ spec:
               port: http
             periodSeconds: 10
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30
           startupProbe:
             httpGet:
               path: /livez
@@ -114,10 +119,7 @@ spec:
             periodSeconds: 2
             # Reading a large log takes time.
             failureThreshold: 300
-          lifecycle:
-            preStop:
-              exec:
-                command: [/usr/bin/kvctl, --endpoints, "127.0.0.1:21920", transfer, --away]
+            terminationGracePeriodSeconds: 30
           resources:
             requests:
               cpu: 500m

@@ -31,3 +31,15 @@ def static_manifests() -> None:
     kubectl(*member, "remove", "3")
     kubectl("scale", "-n", "plain", "statefulset/kvserver", "--replicas=3")
     assert until("it serves", lambda: Redis(service, "plain").call("GET", "a")) == "1"
+
+    # Pod 0 cannot come back while the machine is cordoned, so a restart must not stop pod 2.
+    kubectl("wait", "-n", "plain", "--for=delete", "pod/kvserver-3", "--timeout=100s")
+    kubectl("cordon", "node0")
+    try:
+        kubectl("delete", "pod", "-n", "plain", "kvserver-0")
+        kubectl("rollout", "restart", "-n", "plain", "statefulset/kvserver")
+        until("node 2 waits", lambda: "the majority needs this node" in kubectl("logs", "-n", "plain", "kvserver-2"))
+        assert Redis(service, "plain").call("SET", "a", "2") == "OK"
+    finally:
+        kubectl("uncordon", "node0")
+    kubectl("rollout", "status", "-n", "plain", "statefulset/kvserver", "--timeout=170s")
