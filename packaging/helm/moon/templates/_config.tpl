@@ -10,6 +10,9 @@ tls_cert=/secrets/tls/{{ .Values.tls.certFilename }}
 tls_key=/secrets/tls/{{ .Values.tls.certKeyFilename }}
 tls_ca=/secrets/tls/{{ .Values.tls.certCAFilename }}
 tls_name={{ include "moon.host" . }}
+{{- if .Values.tls.authClients }}
+tls_clients=all
+{{- end }}
 {{- end }}
 {{ end }}
 
@@ -23,6 +26,9 @@ protected_mode={{ .Values.auth.enabled | ternary "on" "off" }}
 strict_ports=on
 sentinel_port_offset=100
 replica_port_offset=200
+{{- if eq .Values.architecture "replication" }}
+stop_guard={{ $name }}-guard.{{ .Release.Namespace }}.svc
+{{- end }}
 {{- range $id := until (eq .Values.architecture "standalone" | ternary 1 3) }}
 {{- if and $.Values.witness.enabled (eq $id 2) }}
 node2ip={{ $name }}-witness-0.{{ include "moon.domain" $ }}
@@ -33,7 +39,7 @@ node{{ $id }}resp=21930
 {{- end }}
 node{{ $id }}port=21920
 node{{ $id }}http=21940
-node{{ $id }}listen=0.0.0.0
+node{{ $id }}listen=::
 {{- end }}
 {{- $defaults := dict "hello_server" "redis" }}
 {{- /* Beside one of these keys, the formula does not apply, and the node derives max_memory from its cgroup. */}}
@@ -66,7 +72,15 @@ node{{ $id }}listen=0.0.0.0
 {{/* Converts a quantity of Kubernetes. */}}
 {{- define "moon.mebibytes" -}}
 {{- $quantity := include "moon.configValue" . }}
-{{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- $units := dict "m" 1e-3 "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
 {{- $number := regexFind "^[0-9.]+" $quantity }}
 {{- div (mulf $number (get $units (trimPrefix $number $quantity)) | int64) 1048576 }}
+{{- end }}
+
+{{/* Converts a size of the configuration file. */}}
+{{- define "moon.configMiB" -}}
+{{- $size := include "moon.configValue" . | lower | nospace }}
+{{- $number := regexFind "^[0-9]*" $size }}
+{{- $units := dict "" 1 "kib" 1024 "mib" 1048576 "gib" 1073741824 "kb" 1024 "mb" 1048576 "gb" 1073741824 }}
+{{- divf (mulf $number (get $units (trimPrefix $number $size))) 1048576 | floor | int64 }}
 {{- end }}

@@ -28,7 +28,17 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
 {{- define "moon.storageClass" -}}
-{{ .Values.persistence.storageClass | default (.Values.global).defaultStorageClass | default "" }}
+{{ .Values.persistence.storageClass | default (.Values.global).defaultStorageClass | default (.Values.global).storageClass | default "" }}
+{{- end }}
+
+{{/* Empty for the default of the namespace. */}}
+{{- define "moon.serviceAccountName" -}}
+{{- with .Values.serviceAccount }}{{ .name | default (empty .create | ternary "" (include "moon.fullname" $)) }}{{ end }}
+{{- end }}
+
+{{/* Empty if the chart is rendered without a cluster, as `helm template` and Argo CD do. */}}
+{{- define "moon.hasCluster" -}}
+{{ if lookup "apps/v1" "StatefulSet" .Release.Namespace "" }}true{{ end }}
 {{- end }}
 
 {{/* The Secret with the password, and its key. */}}

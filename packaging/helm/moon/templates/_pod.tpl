@@ -3,7 +3,14 @@
 automountServiceAccountToken: false
 # The variables of a Service named kvserver would be read as keys of the configuration file.
 enableServiceLinks: false
-securityContext: {{ toJson .Values.podSecurityContext }}
+{{- $context := .Values.podSecurityContext | default dict }}
+{{- $detects := has (toString .Values.openShift) (list "auto" "<nil>") }}
+{{- if $detects | ternary (.Capabilities.APIVersions.Has "security.openshift.io/v1") .Values.openShift }}
+{{- range $key := list "runAsUser" "runAsGroup" "fsGroup" }}
+{{- if eq (int (get $context $key)) 65532 }}{{ $context = omit $context $key }}{{ end }}
+{{- end }}
+{{- end }}
+securityContext: {{ toJson $context }}
 {{- with concat ((.Values.global).imagePullSecrets | default list) .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
@@ -32,14 +39,11 @@ downwardAPI:
 {{- $component := index . 1 }}
 {{- $isWitness := eq $component "witness" }}
 {{- with index . 0 -}}
-{{- $waitsForWitness := and .Values.witness.enabled (not $isWitness) -}}
 metadata:
   {{- $labels := dict "app.kubernetes.io/component" $component }}
+  {{- if $isWitness }}{{ $_ := set $labels "moon.internal/revision" "guarded" }}{{ end }}
   labels: {{- merge $labels (include "moon.selector" . | fromYaml) .Values.podLabels .Values.commonLabels | toYaml | nindent 4 }}
   {{- $annotations := dict "moon.internal/config" (include "moon.config" .) }}
-  {{- if and .Values.auth.enabled .Values.auth.password (not .Values.auth.existingSecret) }}
-  {{- $_ := set $annotations "checksum/password" (print (include "moon.host" .) .Values.auth.password | sha256sum) }}
-  {{- end }}
   {{- if .Values.metrics.enabled }}
   {{- $scheme := .Values.tls.enabled | ternary "https" "http" }}
   {{- $_ := merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "21940" "prometheus.io/scheme" $scheme) }}
@@ -47,7 +51,11 @@ metadata:
   annotations: {{- merge $annotations .Values.podAnnotations | toYaml | nindent 4 }}
 spec:
   {{- include "moon.podBasics" . | nindent 2 }}
-  terminationGracePeriodSeconds: {{ add 30 (ternary .Values.witness.waitSeconds 0 $waitsForWitness) }}
+  {{- with include "moon.serviceAccountName" . }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
+  # A node waits with its stop while the majority needs it, so Kubernetes must not kill it meanwhile. This is a year.
+  terminationGracePeriodSeconds: {{ eq .Values.architecture "standalone" | ternary 30 31536000 }}
   {{- $selector := dict "matchLabels" (include "moon.selector" . | fromYaml) | toJson }}
   affinity:
     {{- with .Values.affinity }}
@@ -73,7 +81,12 @@ spec:
     - name: kvserver
       image: {{ include "moon.image" . | quote }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
-      args: ["--id={{ $isWitness | ternary "2" "$(NODE)" }}", --file=/etc/kvserver/kv.conf]
+      args:
+        - --id={{ $isWitness | ternary "2" "$(NODE)" }}
+        - --file=/etc/kvserver/kv.conf
+        {{- with .Values.voteWithoutData }}
+        - {{ print "--vote-without-data=" . | quote }}
+        {{- end }}
       env:
         - name: NODE
           valueFrom:
@@ -81,6 +94,7 @@ spec:
               fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
         # `kvctl restore -` copies its input to a temporary file, and only the volume is writable.
         - {name: TMPDIR, value: /data}
+        - {name: KVCTL_SECRET_FILE, value: /secrets/cluster/secret}
         {{- with .Values.extraEnvVars }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -94,43 +108,34 @@ spec:
         - {name: redis-replica, containerPort: 22130}
         {{- end }}
       {{- $scheme := .Values.tls.enabled | ternary "HTTPS" "HTTP" }}
+      {{- $lives := printf "httpGet: {path: /livez, port: http, scheme: %s}" $scheme }}
+      {{- $isReady := printf "httpGet: {path: /readyz, port: http, scheme: %s}" $scheme }}
+      {{- if .Values.tls.authClients }}
+      {{- /* The kubelet has no client certificate. */}}
+      {{- $lives = "tcpSocket: {port: http}" }}
+      {{- $command := list "/usr/bin/kvctl" "--endpoints=127.0.0.1:21920" (print "--tls-name=" (include "moon.host" .)) "health" "--ready" }}
+      {{- range $flag, $file := dict "ca" .Values.tls.certCAFilename "cert" .Values.tls.certFilename "key" .Values.tls.certKeyFilename }}
+      {{- $command = append $command (printf "--tls-%s=/secrets/tls/%s" $flag $file) }}
+      {{- end }}
+      {{- $isReady = printf "exec: {command: %s}" (toJson $command) }}
+      {{- end }}
       startupProbe:
-        httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
+        {{ $lives }}
         periodSeconds: 2
         failureThreshold: 300
+        terminationGracePeriodSeconds: 30
       livenessProbe:
-        httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
+        {{ $lives }}
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 6
+        terminationGracePeriodSeconds: 30
+      # If all pods terminate, the Service still uses those that are ready. So the probe must fail before a node has drained.
       readinessProbe:
-        httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
-        periodSeconds: 2
+        {{ $isReady }}
+        periodSeconds: {{ .Values.tls.authClients | default false | ternary 2 1 }}
+        failureThreshold: {{ .Values.tls.authClients | default false | ternary 2 4 }}
         timeoutSeconds: 2
-      {{- if $waitsForWitness }}
-      # Kubernetes upgrades both StatefulSets at once, but only one voter may be down. So the witness goes first:
-      # the Service below answers only when a witness with the newest template is ready.
-      lifecycle:
-        preStop:
-          exec:
-            command:
-              - /usr/bin/kvctl
-              - --secret-file=/secrets/cluster/secret
-              {{- if .Values.tls.enabled }}
-              - --tls-ca=/secrets/tls/{{ .Values.tls.certCAFilename }}
-              - --tls-cert=/secrets/tls/{{ .Values.tls.certFilename }}
-              - --tls-key=/secrets/tls/{{ .Values.tls.certKeyFilename }}
-              - --tls-name={{ include "moon.host" . }}
-              {{- end }}
-              - --endpoints={{ include "moon.fullname" . }}-witness.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:21920
-              - health
-              - --wait={{ .Values.witness.waitSeconds }}s
-      {{- else if not $isWitness }}
-      # The Service needs a moment to stop sending new connections to this pod.
-      lifecycle:
-        preStop:
-          sleep: {seconds: 2}
-      {{- end }}
       resources: {{ $isWitness | ternary .Values.witness.resources .Values.resources | toJson }}
       securityContext: {{ toJson .Values.containerSecurityContext }}
       volumeMounts:
@@ -142,6 +147,9 @@ spec:
         {{- end }}
         {{- if .Values.tls.enabled }}
         - {name: tls, mountPath: /secrets/tls, readOnly: true}
+        {{- end }}
+        {{- with .Values.extraVolumeMounts }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   volumes:
     - {{ include "moon.configVolume" . | indent 6 | trim }}
@@ -158,10 +166,8 @@ spec:
     - name: tls
       secret: {secretName: {{ include "moon.tlsSecretName" . | quote }}, defaultMode: 0440}
     {{- end }}
+    {{- with .Values.extraVolumes }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
 {{- end }}
-{{- end }}
-
-{{/* A label value that changes whenever an upgrade restarts the witness. */}}
-{{- define "moon.witnessRevision" -}}
-{{ include "moon.pod" (list . "witness") | fromYaml | toJson | sha256sum | trunc 16 }}
 {{- end }}

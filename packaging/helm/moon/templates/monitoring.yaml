@@ -21,6 +21,11 @@ spec:
         serverName: {{ include "moon.host" . }}
         ca:
           secret: {name: {{ include "moon.tlsSecretName" . | quote }}, key: {{ .Values.tls.certCAFilename | quote }}}
+        {{- if .Values.tls.authClients }}
+        cert:
+          secret: {name: {{ include "moon.tlsSecretName" . | quote }}, key: {{ .Values.tls.certFilename | quote }}}
+        keySecret: {name: {{ include "moon.tlsSecretName" . | quote }}, key: {{ .Values.tls.certKeyFilename | quote }}}
+        {{- end }}
       {{- end }}
       # The alerts expect this job, and an instance that stays the same when a pod gets a new address.
       relabelings:

@@ -18,8 +18,8 @@ metadata:
 {{- $kept := lookup "v1" "Secret" .Release.Namespace $name | dig "data" "redis-password" "" }}
 ---
 {{ include "moon.secretHead" (list . $name) }}
-{{- if not (or .Values.auth.password (.Capabilities.APIVersions.Has "v1/Secret")) }}
-# `helm template` cannot read the Secret back, and a new password would lock the clients out.
+{{- if not (or .Values.auth.password (include "moon.hasCluster" .)) }}
+# Without a cluster, the chart cannot read the Secret back, and a new password would lock the clients out.
 immutable: true
 {{- end }}
 data:

@@ -11,6 +11,9 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- with .Values.service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   selector:
     {{- include "moon.selector" . | nindent 4 }}
     app.kubernetes.io/component: data
@@ -35,9 +38,22 @@ spec:
   ports:
     - {name: rpc, port: 21920}
     - {name: http, port: 21940}
+{{- if and (eq .Values.architecture "replication") (not .Values.unsafeRestarts) }}
+---
+# While this name resolves, no node stops if the majority needs it. Unlike a file or a flag, its removal reaches a terminating pod.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-guard
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "moon.labels" . | nindent 4 }}
+spec:
+  ports:
+    - {name: unused, port: 21920}
+{{- end }}
 {{- if .Values.witness.enabled }}
 ---
-# Accepts connections only while a witness with the newest template is ready. A data node waits for that before it stops.
+# Only for the upgrade from 0.6.0, whose data nodes stop when an upgraded witness answers here.
 apiVersion: v1
 kind: Service
 metadata:
@@ -47,7 +63,7 @@ metadata:
 spec:
   selector:
     {{- include "moon.selector" . | nindent 4 }}
-    moon.internal/revision: {{ include "moon.witnessRevision" . | quote }}
+    moon.internal/revision: guarded
   ports:
     - {name: rpc, port: 21920}
 {{- end }}

@@ -1,12 +1,10 @@
 {{- include "moon.refuseValues" . }}
 {{- include "moon.refuseChanges" . }}
+{{- if not .Values.unsafeRestarts }}{{ include "moon.refuseRisks" . }}{{ end }}
 {{- $name := include "moon.fullname" . }}
 {{- range $component := .Values.witness.enabled | ternary (list "witness" "data") (list "data") }}
 {{- $isWitness := eq $component "witness" }}
 {{- $pod := include "moon.pod" (list $ $component) | fromYaml }}
-{{- if $isWitness }}
-{{- $_ := set $pod.metadata.labels "moon.internal/revision" (include "moon.witnessRevision" $) }}
-{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
