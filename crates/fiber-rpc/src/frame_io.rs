@@ -171,13 +171,13 @@ impl FrameReader {
 
     /// Reads once. Between frames it waits until `idle_deadline` (and then fails with `idle`),
     /// inside a frame as long as the frame may take. The greeting must meet both deadlines: an
-    /// unknown peer gets no more time by sending one byte.
+    /// unknown peer gets no more time by sending one byte. Returns the bytes that have arrived.
     pub(crate) fn read(
         &mut self,
         stream: &Transport,
         idle_deadline: Option<Instant>,
         idle: Duration,
-    ) -> Result<(), Disconnect> {
+    ) -> Result<usize, Disconnect> {
         let pace_deadline = earlier(self.frame_deadline, self.parts_deadline());
         let deadline = if self.greeting {
             earlier(pace_deadline, idle_deadline)
@@ -199,8 +199,8 @@ impl FrameReader {
         match read {
             Ok(0) if self.decoder.is_in_message() => Err(Disconnect::EofInFrame),
             Ok(0) => Err(Disconnect::Eof),
-            Ok(_) => Ok(()),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
+            Ok(bytes) => Ok(bytes),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(0),
             Err(error) if error.kind() == io::ErrorKind::TimedOut && pace_deadline.is_some() => {
                 let timeout = self.pace.frame_timeout;
                 Err(Disconnect::SlowFrame(if self.greeting { timeout.min(idle) } else { timeout }))

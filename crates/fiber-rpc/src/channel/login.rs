@@ -90,7 +90,7 @@ impl Unstarted<'_> {
                     }
                 }
                 Some(_) => {}
-                None => self.reader.read(self.stream, Some(deadline), self.timeout).map_err(lost)?,
+                None => _ = self.reader.read(self.stream, Some(deadline), self.timeout).map_err(lost)?,
             }
         }
         Err(lost(Disconnect::Idle(self.timeout)))

@@ -331,7 +331,7 @@ impl Connection {
             self.sending.flush(&self.stream, &mut items, |item, queue, now| self.encode(item, queue, **now));
             // Between frames there is no deadline: pings detect a silent peer.
             match reader.read(&self.stream, None, Duration::ZERO) {
-                Ok(()) => {}
+                Ok(_) => {}
                 Err(Disconnect::Eof) => return self.went_away().unwrap_or(Disconnect::Eof),
                 Err(cause) => return cause,
             }
@@ -378,7 +378,7 @@ impl Connection {
             // The server has stopped in the middle of a message.
             Some(Kind::Cancel) if header.message_size > 0 => self.flow.forget(cost_of(header.message_size)),
             // Padding with a payload aligns the next frame, or is only a sign of life.
-            Some(Kind::Padding) if payload.is_empty() => Counters::add(&shared.counters.progress_reports),
+            Some(Kind::Padding) if payload.is_empty() => shared.counters.note_progress(call_id),
             Some(Kind::Pong) => {
                 self.pings.answered(header.call_id);
                 self.events.update(|events| events.pong = true);

@@ -10,7 +10,8 @@ pub(super) struct Counters {
     pub(super) connects: AtomicU64,
     pub(super) connect_failures: AtomicU64,
     pub(super) pings: AtomicU64,
-    pub(super) progress_reports: AtomicU64,
+    progress_reports: AtomicU64,
+    reported_bytes: AtomicU64,
     pub(super) late_replies: AtomicU64,
     pub(super) state_changes: AtomicU64,
 }
@@ -19,6 +20,12 @@ impl Counters {
     pub(super) fn add(counter: &AtomicU64) {
         // Relaxed: statistics order nothing.
         counter.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn note_progress(&self, bytes: u64) {
+        // Relaxed: statistics order nothing.
+        self.reported_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Counters::add(&self.progress_reports);
     }
 }
 
@@ -30,6 +37,13 @@ impl Channel {
     pub fn progress_reports(&self) -> u64 {
         // Relaxed: statistics order nothing.
         self.shared().counters.progress_reports.load(Ordering::Relaxed)
+    }
+
+    /// Returns the bytes that have arrived by those [reports](Self::progress_reports). While a long
+    /// message travels, the number grows at the rate of the link.
+    pub fn reported_bytes(&self) -> u64 {
+        // Relaxed: statistics order nothing.
+        self.shared().counters.reported_bytes.load(Ordering::Relaxed)
     }
 }
 

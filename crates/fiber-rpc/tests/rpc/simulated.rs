@@ -147,9 +147,10 @@ fn progress_is_reported_while_messages_queue_on_a_narrow_link_and_not_for_each_c
                     channel.send(ANY, "inline_note", Bytes::from(pattern(2000))).unwrap();
                     time::sleep(millis(100));
                 }
-                channel.progress_reports()
+                (channel.progress_reports(), channel.reported_bytes())
             });
-            let reports = client.join().unwrap();
+            let (reports, bytes) = client.join().unwrap();
+            assert!(if is_narrow { (25_000..=50_000).contains(&bytes) } else { bytes == 0 }, "{bytes} bytes");
             assert!(if is_narrow { reports >= 10 } else { reports == 0 }, "{reports} in 10 s");
         });
     }

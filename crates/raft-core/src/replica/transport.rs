@@ -79,6 +79,14 @@ pub trait Transport: Send + Sync + 'static {
         None
     }
 
+    /// The bytes that `to` has received slowly: while a long message travels, the number grows at
+    /// the rate of the link. Never blocks. By default `None`: a leader with narrow links then gives
+    /// way the later, the more it has sent.
+    fn reported_bytes(&self, to: NodeId) -> Option<u64> {
+        let _ = to;
+        None
+    }
+
     /// Sends a piece of a snapshot to `chunk.to` and waits for the answer. Blocks the calling fiber
     /// only. If there is a [round-trip time](Transport::round_trip), several fibers may call it at
     /// once.

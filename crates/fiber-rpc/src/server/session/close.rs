@@ -69,7 +69,7 @@ impl Connection {
                 return;
             }
             let Ok(None) = self.stream.tcp().take_error() else { return self.cancel_calls() };
-            self.push(Outbound::Probe);
+            self.push(Outbound::Probe { bytes: 0 });
         }
     }
 

@@ -58,22 +58,22 @@ impl Connection {
         }
         let mut next_keepalive = idle_since + KEEPALIVE_INTERVAL;
         let mut incomplete_since = None;
-        let mut unreported = Duration::ZERO;
+        let (mut unreported, mut unreported_bytes) = (Duration::ZERO, 0);
         loop {
             if self.outbox().is_over() {
                 let Some(waited) = self.wait_for_room() else { return Disconnect::Closed };
                 reader.add_pause(waited);
                 idle_since += waited;
             }
-            match reader.read(&self.stream, Some(idle_since + idle), idle) {
-                Ok(()) => {}
+            let bytes = match reader.read(&self.stream, Some(idle_since + idle), idle) {
+                Ok(bytes) => bytes,
                 // A connection with running calls is not closed as idle.
                 Err(Disconnect::Idle(_)) if self.calls_running() > 0 => {
                     idle_since = time::now();
                     continue;
                 }
                 Err(cause) => return cause,
-            }
+            };
             // With many connections, this one has left the cache during the wait.
             cache::prefetch(&**self);
             let now = time::now();
@@ -87,13 +87,14 @@ impl Connection {
             }
             if let Some(since) = incomplete_since {
                 unreported += now.saturating_duration_since(since);
+                unreported_bytes += bytes as u64;
             }
             incomplete_since = reader.is_in_message().then_some(now);
             if !reader.is_quiet() && self.client.get().is_some() {
                 if unreported >= REPORT_INTERVAL {
                     unreported = Duration::ZERO;
                     next_keepalive = now + KEEPALIVE_INTERVAL;
-                    self.push(Outbound::Probe);
+                    self.push(Outbound::Probe { bytes: std::mem::take(&mut unreported_bytes) });
                 } else if now >= next_keepalive {
                     next_keepalive = now + KEEPALIVE_INTERVAL;
                     self.push(Outbound::Keepalive);

@@ -48,8 +48,10 @@ pub(in crate::server) enum Outbound {
     Pong {
         call_id: u64,
     },
-    /// Empty padding. It reports progress, and a closed socket answers it with a reset.
-    Probe,
+    /// Empty padding. It reports that `bytes` have arrived. A closed socket answers it with a reset.
+    Probe {
+        bytes: u64,
+    },
     /// Padding of one byte, which is only a sign of life.
     Keepalive,
     Hello,
@@ -87,7 +89,7 @@ impl Outbound {
             Outbound::Window { .. }
             | Outbound::Stop { .. }
             | Outbound::Pong { .. }
-            | Outbound::Probe
+            | Outbound::Probe { .. }
             | Outbound::Keepalive
             | Outbound::Hello => 0,
         }
@@ -140,7 +142,7 @@ impl Connection {
                 }
             }
             Outbound::Pong { call_id } => queue.push(header(Kind::Pong, call_id), Bytes::new()),
-            Outbound::Probe => queue.push(header(Kind::Padding, 0), Bytes::new()),
+            Outbound::Probe { bytes } => queue.push(header(Kind::Padding, bytes), Bytes::new()),
             Outbound::Keepalive => queue.push(header(Kind::Padding, 0), Bytes::from_static(&[0])),
             Outbound::Hello => {
                 queue.push(handshake::header(), handshake::greeting(self.frame_limits, self.windows));

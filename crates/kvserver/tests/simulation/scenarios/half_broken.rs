@@ -251,6 +251,28 @@ fn a_leader_with_narrow_links_lets_the_witness_feed_a_data_node_that_is_behind()
     }
 }
 
+/// The sound links carry 170 kB/s. They need 2 s for what the leader has sent, and its own need 32 s.
+#[test]
+fn a_leader_with_narrow_links_is_judged_by_the_bytes_that_arrive() {
+    for witness in [Some(2), None] {
+        let latency = SECOND / 100..=SECOND / 70;
+        scenario(Layout { witness, latency, ..Layout::default() }, |cluster| {
+            cluster.await_health();
+            let (leader, other) = (cluster.leader(0), cluster.followers(0).remove(0));
+            network::set_buffer_bytes(4 << 10);
+            cluster.members(0).iter().for_each(|node| cluster.reset_connections(node));
+            longest_pause(&other, 3 * SECOND);
+            defects::narrow(cluster, &leader, Direction::Out, 10_000);
+            let value = String::from_iter((0..20_000).map(|_| format!("{:016x}", fiber_runtime::random())));
+            let mut client = leader.connect();
+            client.send(&format!("SET large {value}"));
+            let pause = longest_pause(&other, 2 * BOUND);
+            println!("narrow links with a long message, beside slow ones: {pause:?}");
+            assert!(pause < BOUND, "{witness:?}: {pause:?}");
+        });
+    }
+}
+
 #[test]
 fn a_value_that_takes_half_a_minute_on_all_links_causes_no_election() {
     with_preferred_leader(|cluster, leader, other| {

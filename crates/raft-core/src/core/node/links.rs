@@ -278,6 +278,14 @@ impl Core {
         }
     }
 
+    /// Sets a number that grows at the rate of the link while `peer` receives a long message.
+    #[cfg(feature = "replica")]
+    pub(crate) fn set_reported_bytes(&mut self, peer: NodeId, bytes: u64) {
+        if let Some(link) = self.links.links.get_mut(&peer) {
+            link.timing.note_reported_bytes(bytes);
+        }
+    }
+
     /// The nodes with which this one exchanges trials.
     #[cfg(feature = "replica")]
     pub(crate) fn tried_links(&self) -> impl Iterator<Item = NodeId> + '_ {

@@ -90,6 +90,9 @@ pub(super) struct Timing {
     /// On a leader: the bytes of entries in flight, and all that the voter has acknowledged.
     in_flight: u64,
     acknowledged: u64,
+    /// The last number of `Core::set_reported_bytes`.
+    #[cfg(feature = "replica")]
+    reported_bytes: Option<u64>,
     /// On a leader: the ticks for which the voter's offer still counts.
     offer: u32,
     /// On other nodes: the trials in a row that were fast, or were not.
@@ -106,6 +109,30 @@ struct Wait {
     bytes: u64,
     /// [`Timing::acknowledged`] when the trial was sent.
     acknowledged: u64,
+    /// The first and the last report of the voter in that time.
+    reports: Option<[Report; 2]>,
+}
+
+/// After `ticks` of a wait, the voter had reported `bytes` in all.
+#[derive(Clone, Copy, Debug)]
+struct Report {
+    ticks: u32,
+    bytes: u64,
+}
+
+impl Wait {
+    /// The most bytes that the link carries in `second` ticks. What was sent says little about that
+    /// until it has arrived, so reports count if they span a second.
+    fn rate(&self, second: u32) -> u64 {
+        let rate = |bytes: u64, ticks: u32| bytes.saturating_mul(second.into()) / u64::from(ticks);
+        let most = rate(self.bytes, self.ticks);
+        match self.reports {
+            Some([first, last]) if last.ticks - first.ticks >= second => {
+                most.min(rate(last.bytes.wrapping_sub(first.bytes), last.ticks - first.ticks))
+            }
+            _ => most,
+        }
+    }
 }
 
 impl Speed {
@@ -142,8 +169,18 @@ impl Timing {
     pub(super) fn begin(&mut self, bytes: u64, goal_bytes: u64) {
         if self.current.is_none() {
             let acknowledged = self.acknowledged;
-            self.current = Some(Wait { ticks: 0, bytes: self.in_flight + bytes, acknowledged });
+            self.current =
+                Some(Wait { ticks: 0, bytes: self.in_flight + bytes, acknowledged, reports: None });
             self.goal_bytes = goal_bytes;
+        }
+    }
+
+    #[cfg(feature = "replica")]
+    pub(super) fn note_reported_bytes(&mut self, bytes: u64) {
+        let has_grown = self.reported_bytes.replace(bytes).is_some_and(|before| before != bytes);
+        if let Some(wait) = self.current.as_mut().filter(|_| has_grown) {
+            let report = Report { ticks: wait.ticks, bytes };
+            wait.reports.get_or_insert([report; 2])[1] = report;
         }
     }
 
@@ -245,10 +282,10 @@ impl Core {
 
     /// The most that one slow link of a leader carries. A link that fails carries nothing.
     fn slow_rate(&self) -> u64 {
-        let second = u64::from(self.ticks_in(Duration::from_secs(1)));
+        let second = self.ticks_in(Duration::from_secs(1));
         let moving = self.links.heard().filter(|(_, link)| !self.link_fails(link));
         let waits = moving.filter_map(|(_, link)| link.timing.slow);
-        waits.map(|wait| wait.bytes.saturating_mul(second) / u64::from(wait.ticks)).max().unwrap_or(0)
+        waits.map(|wait| wait.rate(second)).max().unwrap_or(0)
     }
 
     /// Whether a leader hears a voter that has shown faster links.

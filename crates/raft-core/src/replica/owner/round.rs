@@ -113,6 +113,9 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let progress = |id| Some((id, self.transport.progress(id)?));
         for (id, reports) in Vec::from_iter(self.core.tried_links().filter_map(progress)) {
             self.core.set_link_progress(id, reports);
+            if let Some(bytes) = self.transport.reported_bytes(id) {
+                self.core.set_reported_bytes(id, bytes);
+            }
         }
     }
 

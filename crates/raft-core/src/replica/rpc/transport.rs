@@ -217,6 +217,10 @@ impl Transport for RpcTransport {
         Some(self.peers.get(to)?.data.progress_reports())
     }
 
+    fn reported_bytes(&self, to: NodeId) -> Option<u64> {
+        Some(self.peers.get(to)?.data.reported_bytes())
+    }
+
     fn snapshot_chunk(&self, chunk: SnapshotChunk, deadline: Instant) -> Result<SnapshotAck, TransportError> {
         let to = chunk.to;
         let failed = |reason: String| TransportError { to, reason };

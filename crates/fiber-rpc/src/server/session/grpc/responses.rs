@@ -80,7 +80,7 @@ impl Session<'_> {
             // h2 drops the rest of a stream that was reset. The others answer native frames.
             Outbound::Stop { .. }
             | Outbound::Pong { .. }
-            | Outbound::Probe
+            | Outbound::Probe { .. }
             | Outbound::Keepalive
             | Outbound::Hello => {}
         }
