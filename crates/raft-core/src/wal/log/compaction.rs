@@ -29,7 +29,9 @@ impl<D: Disk> Wal<D> {
         if meta.last.index > self.snapshot_index() || self.snapshot.is_none() {
             self.append(&[Write { snapshot: Some(meta.clone()), ..Write::default() }])?;
         }
-        self.cover(self.snapshot_index().min(self.catalog.kept_after()));
+        let unwanted = self.snapshot_index().min(self.catalog.kept_after());
+        self.seal_covered(unwanted)?;
+        self.cover(unwanted);
         let (after, max_bytes) = self.catalog.hold.lock(|hold| *hold);
         let covered = &self.sealed[..self.covered];
         let unheld = covered.iter().take_while(|segment| segment.max_index <= after).count();

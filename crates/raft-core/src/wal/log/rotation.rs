@@ -1,6 +1,8 @@
 //! Rotation: starts the next segment, in a spare file if there is one, and seals the full segment.
 
-use crate::wal::disk::Disk;
+use crate::core::Index;
+use crate::wal::config::WalConfig;
+use crate::wal::disk::{Disk, DiskFile as _};
 use crate::wal::error::WalError;
 use crate::wal::filler::Filler;
 use crate::wal::identity::Identity;
@@ -40,6 +42,27 @@ impl<D: Disk> Wal<D> {
     /// Starts the next segment. Its first batch repeats the identity, the hard state and the
     /// snapshot of the segments before it, so that these can be removed.
     pub(super) fn rotate(&mut self) -> Result<(), NotWritten> {
+        self.rotate_with(self.config.fill_bytes)
+    }
+
+    /// Seals the current segment if it is long, has no entry after `index`, and the disk needs its
+    /// room. The next one begins as short as it can be, because the disk may be full.
+    pub(super) fn seal_covered(&mut self, index: Index) -> Result<(), WalError> {
+        let is_long = self.current.length > 2 * self.config.fill_bytes;
+        if !is_long || self.current.max_index > index || self.current.file.is_reusable() {
+            return Ok(());
+        }
+        match self.rotate_with(self.config.block_bytes.into()) {
+            Ok(()) | Err(NotWritten::NoRoom(_)) => Ok(()),
+            Err(NotWritten::Failed(error)) => {
+                self.failed = true;
+                Err(error)
+            }
+        }
+    }
+
+    /// The length of a new file is a multiple of `fill_bytes`.
+    fn rotate_with(&mut self, fill_bytes: u64) -> Result<(), NotWritten> {
         self.catch_up()?;
         let header = SegmentHeader {
             segment: self.current.header.segment + 1,
@@ -57,7 +80,7 @@ impl<D: Disk> Wal<D> {
         let (next, place) = make_segment(
             &*self.disk,
             &self.dir,
-            &self.config,
+            &WalConfig { fill_bytes, ..self.config },
             header,
             &head,
             &mut self.spares,

@@ -212,3 +212,22 @@ fn a_file_with_another_name_is_not_reused() {
     log.rotate(2);
     assert!(std::fs::read(&copy).unwrap() == before);
 }
+
+#[test]
+fn a_snapshot_of_the_whole_log_frees_its_only_segment_on_a_nearly_full_disk() {
+    let disk = SimDisk::new(1);
+    let config = WalConfig { segment_bytes: 1 << 20, fill_bytes: 16 << 10, ..config() };
+    let open = |disk: &SimDisk| Wal::open(Arc::new(disk.clone()), dir(), config.clone()).unwrap();
+    let mut wal = open(&disk).0;
+    (1..=100).for_each(|index| wal.append(&[entries(1, index..=index, 1000)]).unwrap());
+    let full = disk.used_bytes();
+    disk.set_capacity(Some(full + 4096));
+    wal.compact(&meta(1, 99)).unwrap();
+    assert_eq!(disk.used_bytes(), full, "entry 100 is needed");
+    wal.compact(&meta(1, 100)).unwrap();
+    assert!(disk.used_bytes() <= 4096, "{} of {full} bytes", disk.used_bytes());
+    wal.append(&[entries(1, 101..=101, 1000)]).unwrap();
+    let recovered = open(&disk.crash()).1;
+    assert_eq!(recovered.snapshot, Some(meta(1, 100)));
+    assert_eq!(recovered.entries, entries(1, 101..=101, 1000).entries);
+}
