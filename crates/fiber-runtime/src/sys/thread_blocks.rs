@@ -10,8 +10,9 @@ use std::slice;
 
 #[cfg(feature = "hook")]
 thread_local! {
-    /// Start and end of the calling thread's blocks when it first drove a worker; unused places are
-    /// empty.
+    /// The last address and the length of the calling thread's blocks when it first drove a worker.
+    /// The first address is that of a thread-local, so on the stack of a fiber it would look like
+    /// an initialiser that waits.
     static KNOWN: Cell<[(usize, usize); MOST_KNOWN]> = const { Cell::new([(0, 0); MOST_KNOWN]) };
 }
 
@@ -28,7 +29,7 @@ pub(crate) fn remember_thread_blocks() {
     }
     let mut known = [(0, 0); MOST_KNOWN];
     for (place, block) in known.iter_mut().zip(thread_blocks()) {
-        *place = (block.start, block.end);
+        *place = (block.end - 1, block.len());
     }
     KNOWN.set(known);
 }
@@ -36,7 +37,7 @@ pub(crate) fn remember_thread_blocks() {
 /// Whether `address` is in a thread-local of the calling thread. Neither locks nor allocates.
 #[cfg(feature = "hook")]
 pub(crate) fn is_thread_local(address: usize) -> bool {
-    KNOWN.get().iter().any(|&(start, end)| (start..end).contains(&address))
+    KNOWN.get().iter().any(|&(last, length)| last.wrapping_sub(address) < length)
 }
 
 /// The addresses of the calling thread's blocks, as far as there are any yet.
@@ -90,4 +91,19 @@ pub(crate) unsafe fn peek(address: usize) -> usize {
         std::arch::asm!("ldr {}, [{}]", lateout(reg) word, in(reg) address, options(nostack, readonly, preserves_flags));
     }
     word
+}
+
+#[cfg(all(test, feature = "hook", not(miri)))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blocks_are_known_without_their_first_addresses() {
+        remember_thread_blocks();
+        let own = KNOWN.with(|known| known.as_ptr().addr());
+        let block = thread_blocks().into_iter().find(|block| block.contains(&own)).unwrap();
+        assert!([block.start, own, block.end - 1].into_iter().all(is_thread_local));
+        assert!(!is_thread_local(0) && !is_thread_local((&raw const block).addr()));
+        assert!(KNOWN.get().iter().all(|(last, _)| *last != block.start));
+    }
 }
