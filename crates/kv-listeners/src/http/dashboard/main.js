@@ -15,7 +15,7 @@ function showSilence(error) {
   const text = view
     ? `${sentence(`${nodeLabel({ id: view.node, shard: view.shard }, view)} does not answer this browser`)} The figures are from ${clock(view.time_ms)}. Open the dashboard of another member.`
     : "The node does not answer this browser.";
-  showBanner("bad", "No connection", text, [error.message]);
+  showBanner("bad", "No connection", text, error.name === "TimeoutError" ? [] : [error.message]);
 }
 
 // The last figures and the links stay, but no state that may have changed since.
