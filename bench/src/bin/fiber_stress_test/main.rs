@@ -26,6 +26,8 @@ use fiber_runtime::sync::{Spin, WaitGroup};
 use fiber_runtime::{Runtime, stacks, time};
 use kv_client::{Clerk, ClerkConfig, Credentials};
 use kv_config::Config;
+// With this dependency, the build of this program reuses that of the server.
+use kvserver as _;
 use moon_bench::conditions::Conditions;
 use moon_bench::failure::exit_code;
 use moon_bench::nodes::Sample;
