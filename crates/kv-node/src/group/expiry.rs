@@ -19,7 +19,7 @@ const IDLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Entries that the leader appends at once to remove expired keys. Each removes some, and the
 /// writes of clients wait for all of them.
-const REMOVALS: usize = 4;
+const REMOVALS: usize = 2;
 
 /// The keys that a detailed entry removes, at least and at most. The entries of clients then remove
 /// none, so the number follows theirs.
@@ -61,7 +61,7 @@ impl Group {
         let is_frozen = self.store.routes().is_some_and(|routes| routes.own.moving(Phase::Frozen).is_some());
         let is_stuck = is_frozen && after.ended_keys == summary.ended_keys && self.adds_details(now);
         // Many keys may expire at once: clients' commands come between the removals.
-        Ok(if is_behind(&after) && !is_stuck { PERIOD / 50 } else { PERIOD })
+        Ok(if is_behind(&after) && !is_stuck { PERIOD / 100 } else { PERIOD })
     }
 }
 
