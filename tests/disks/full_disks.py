@@ -71,9 +71,11 @@ def outgrow(program: Path, folder: Path, is_witness: bool, mib: int) -> None:
     addresses = {id: Address.free() for id in range(3)}
     settings = {"node2witness": "on"} if is_witness else {}
     try:
-        with Nodes(program, folder, addresses, {"node0priority": 10, **settings}) as nodes:
+        with Nodes(program, folder, addresses, settings) as nodes:
             nodes.start()
-            nodes.wait("the leader", lambda: nodes.is_ready(0) and nodes.leader() == 0)
+            nodes.wait("the start", lambda: all(map(nodes.is_ready, addresses)))
+            if nodes.leader() == 2:
+                nodes.ctl("transfer", 0)
             with Client(socket.create_connection((LOOPBACK, addresses[0].resp))) as client:
                 for key in range(20 * mib):
                     client.call("SET", key, os.urandom(100_000))
