@@ -31,6 +31,10 @@ const REPLY_BYTES: usize = 4 * 1024 * 1024;
 /// The delay of answers after which the next requests start only if the client is still there.
 const STALL_NANOS: u64 = 1_000_000_000;
 
+/// After a wait this long, the replies so far are sent before the next request begins. That has a
+/// timeout of its own, and a client must not wait for both.
+pub(super) const LATE: Duration = Duration::from_millis(100);
+
 /// The largest plan, in requests, whose memory a connection keeps.
 const KEPT_REQUESTS: usize = 32;
 
@@ -110,6 +114,7 @@ impl ClientConnection<'_> {
                 self.execute_planned(batch, planned, read_mode)?;
                 self.follow_changes()?;
             }
+            self.send_if_late(planned)?;
             let had_tracking = self.session.tracking.is_some();
             let next = self.plan(batch, request, planned);
             if self.session.tracking.is_some() && !had_tracking {
@@ -291,6 +296,7 @@ impl ClientConnection<'_> {
         mode: ReadMode,
     ) -> Result<usize, Disconnected> {
         let may_have_waited = first > 0 || self.backlog.is_some();
+        self.send_if_late(planned)?;
         self.wait_for_turn()?;
         if may_have_waited {
             planned.has_old_rights |= self.follow_changes()?;
@@ -336,7 +342,21 @@ impl ClientConnection<'_> {
         if first + count == planned.len() {
             planned.clear();
         }
+        planned.is_late = took.nanos >= LATE.as_nanos() as u64;
         Ok(count)
+    }
+
+    /// Errors stay, because their codes depend on the rest of the pipeline.
+    #[inline(always)]
+    fn send_if_late(&mut self, planned: &mut Planned) -> Result<(), Disconnected> {
+        if planned.is_late {
+            std::hint::cold_path();
+            planned.is_late = false;
+            if !self.output.is_empty() && self.output.error_count() == 0 {
+                return self.send();
+            }
+        }
+        Ok(())
     }
 
     /// Notes answers that have taken long since `start`, or of which some are errors.

@@ -44,6 +44,8 @@ pub(super) struct Planned {
     pub(super) needs_review: bool,
     /// The connection has just executed a command itself, which may have waited.
     pub(super) has_run_local: bool,
+    /// Whether the last replies have taken [`LATE`](super::execute::LATE), and are not sent yet.
+    pub(super) is_late: bool,
     /// The rights of the user have changed since the programs were permitted.
     pub(super) has_old_rights: bool,
 }

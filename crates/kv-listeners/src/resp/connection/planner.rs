@@ -20,6 +20,7 @@ use kv_store::redis::{self, Local, Run, Spec, blocking};
 use kv_values::budget::SMALL_BYTES;
 
 use super::ClientConnection;
+use super::execute::LATE;
 use super::failure::changes_standing;
 use super::plan::{Planned, Series, Step};
 use crate::resp::decode::{Arguments, RequestBatch};
@@ -298,6 +299,7 @@ impl ClientConnection<'_> {
                     _ => self.note_wait(began),
                 }
                 planned.has_run_local = true;
+                planned.is_late |= time::recent() >= began + LATE;
                 let is_large = planned.local_bytes + self.output.len() >= SMALL_BYTES;
                 return if is_large { Next::Send } else { Next::Request };
             }

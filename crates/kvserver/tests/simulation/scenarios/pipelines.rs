@@ -68,6 +68,24 @@ fn a_pipeline_that_is_resent_writes_to_its_own_databases() {
 }
 
 #[test]
+fn a_late_reply_does_not_wait_for_the_next_request_of_its_pipeline() {
+    const SYNC: Duration = Duration::from_millis(300);
+    scenario(Layout::default(), |cluster| {
+        cluster.await_health();
+        cluster.members(0).iter().for_each(|node| node.disk().set_sync_latency(SYNC, SYNC));
+        let mut client = cluster.leader(0).connect();
+        network::set_splits(false);
+        let lines = "SET a 1\nACL SETUSER one on\nACL SETUSER two on\nSET b 1";
+        client.send(lines);
+        for line in lines.lines() {
+            let began = time::now();
+            assert_eq!(client.receive(5 * SECOND).unwrap().text(), "OK", "{line}");
+            assert!(time::now() - began >= SYNC, "the reply to {line} has come with the one before");
+        }
+    });
+}
+
+#[test]
 fn a_failed_pipeline_keeps_its_database_its_user_and_its_protocol() {
     without_first_shard(|client| {
         for change in
