@@ -5,7 +5,7 @@
 
 x-node: &node
   # `packaging/build redis` builds this image. It has redis-cli, and wget for the health check.
-  image: ${MOON_IMAGE:-moon-redis:0.6.0}
+  image: ${MOON_IMAGE:-moon-redis:0.7.0}
   # The variables below take the place of a configuration file.
   entrypoint: [/usr/bin/kvserver, --file=/dev/null]
   user: "999:999"

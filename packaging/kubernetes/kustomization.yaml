@@ -14,4 +14,4 @@ configMapGenerator:
       - kv.conf
 images:
   - name: kvserver
-    newTag: 0.6.0
+    newTag: 0.7.0

@@ -3,7 +3,7 @@ kind: MoonCluster
 metadata:
   name: demo
 spec:
-  image: kvserver:0.6.0
+  image: kvserver:0.7.0
   storage: {size: 5Gi}
   resources:
     requests: {cpu: 100m}

@@ -3828,7 +3828,7 @@ spec:
                     app.kubernetes.io/instance: moon-operator
       containers:
         - name: operator
-          image: "moon-operator:0.6.0"
+          image: "moon-operator:0.7.0"
           imagePullPolicy: IfNotPresent
           args:
             - run

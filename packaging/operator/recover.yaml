@@ -11,7 +11,7 @@ spec:
   securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
   containers:
     - name: recover
-      image: kvserver:0.6.0
+      image: kvserver:0.7.0
       # Without --force it only prints the last entry of the log.
       args: [recover, --id=0, --file=/etc/kvserver/kv.conf, --force]
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
