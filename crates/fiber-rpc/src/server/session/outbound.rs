@@ -48,7 +48,7 @@ pub(in crate::server) enum Outbound {
     Pong {
         call_id: u64,
     },
-    /// Empty padding. It reports that `bytes` have arrived. A closed socket answers it with a reset.
+    /// Empty padding. It reports `bytes` of progress, and a closed socket answers it with a reset.
     Probe {
         bytes: u64,
     },

@@ -15,7 +15,7 @@ use kv_protocol::turn;
 use kv_store::redis::{self, Spec};
 
 use super::failure::changes_standing;
-use super::plan::Planned;
+use super::plan::{LATE, Planned};
 use super::planner::Next;
 use super::subscribe::shares_barrier;
 use super::{ClientConnection, Disconnected};
@@ -30,10 +30,6 @@ const REPLY_BYTES: usize = 4 * 1024 * 1024;
 
 /// The delay of answers after which the next requests start only if the client is still there.
 const STALL_NANOS: u64 = 1_000_000_000;
-
-/// After a wait this long, the replies so far are sent before the next request begins. That has a
-/// timeout of its own, and a client must not wait for both.
-pub(super) const LATE: Duration = Duration::from_millis(100);
 
 /// The largest plan, in requests, whose memory a connection keeps.
 const KEPT_REQUESTS: usize = 32;

@@ -1,6 +1,7 @@
 //! `Planned`: the requests of a read in their order, until they have their replies.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use kv_protocol::command::Program;
 use kv_store::redis::Spec;
@@ -8,6 +9,10 @@ use kv_values::budget::Charge;
 
 use crate::resp::encode::{Output, Version};
 use crate::resp::reply::Transaction;
+
+/// After a wait this long, the replies so far are sent before the next request begins. That has a
+/// timeout of its own, and a client must not wait for both.
+pub(super) const LATE: Duration = Duration::from_millis(100);
 
 /// What the next replies will be made of.
 pub(super) enum Step {
@@ -44,7 +49,7 @@ pub(super) struct Planned {
     pub(super) needs_review: bool,
     /// The connection has just executed a command itself, which may have waited.
     pub(super) has_run_local: bool,
-    /// Whether the last replies have taken [`LATE`](super::execute::LATE), and are not sent yet.
+    /// Whether the last replies have taken [`LATE`], and are not sent yet.
     pub(super) is_late: bool,
     /// The rights of the user have changed since the programs were permitted.
     pub(super) has_old_rights: bool,

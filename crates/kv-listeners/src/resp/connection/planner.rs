@@ -20,9 +20,8 @@ use kv_store::redis::{self, Local, Run, Spec, blocking};
 use kv_values::budget::SMALL_BYTES;
 
 use super::ClientConnection;
-use super::execute::LATE;
 use super::failure::changes_standing;
-use super::plan::{Planned, Series, Step};
+use super::plan::{LATE, Planned, Series, Step};
 use crate::resp::decode::{Arguments, RequestBatch};
 use crate::resp::error_line::ErrorLine;
 use crate::resp::local::{self, Context, Replies, Taken};

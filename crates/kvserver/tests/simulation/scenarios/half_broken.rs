@@ -251,7 +251,7 @@ fn a_leader_with_narrow_links_lets_the_witness_feed_a_data_node_that_is_behind()
     }
 }
 
-/// The sound links carry 170 kB/s. They need 2 s for what the leader has sent, and its own need 32 s.
+/// The sound links carry 170 kB/s. They need 2 s for what the leader has sent, and its own 32 s.
 #[test]
 fn a_leader_with_narrow_links_is_judged_by_the_bytes_that_arrive() {
     for witness in [Some(2), None] {
