@@ -232,6 +232,10 @@ impl StatusReporter {
             let reason = "its state differs from the leader's, so it forwards all reads and never campaigns; a restart ends that";
             return Err(reason.to_owned());
         }
+        if self.group.leads() && replica.failures().has_slow_links {
+            // The transfer lasts until its target has caught up over these links.
+            return Err("its links are slow, so it transfers the leadership, and takes no write".to_owned());
+        }
         if let Some(leader) = self.detector.hindered_leader() {
             return Err(format!("the leader, node {leader}, is loading or stalled"));
         }

@@ -22,6 +22,8 @@ pub struct Failures {
     pub links: Option<String>,
     /// On a leader whose writes have waited for its links for seconds: the voters with slow links.
     pub slow_links: Vec<NodeId>,
+    /// This node gives way because of its slow links, or has done so and still stands back.
+    pub has_slow_links: bool,
     /// This node has given up the leadership because of its slow disk, and still stands aside.
     pub has_slow_disk: bool,
     /// Why old entries were not read for a follower.
@@ -34,7 +36,7 @@ impl<S: StateMachine> Replica<S> {
     /// Returns what fails or hangs while the replica runs. If it has stopped,
     /// [`ReplicaStatus::stopped`](super::ReplicaStatus::stopped) has the reason.
     pub fn failures(&self) -> Failures {
-        let Hangs { apply, log, links, slow_links, has_slow_disk, .. } =
+        let Hangs { apply, log, links, slow_links, has_slow_links, has_slow_disk, .. } =
             self.shared.hangs.lock(|hangs| hangs.clone());
         let log_read = self.shared.log_read_failure.lock(|failure| failure.clone());
         Failures {
@@ -42,6 +44,7 @@ impl<S: StateMachine> Replica<S> {
             log,
             links,
             slow_links,
+            has_slow_links,
             has_slow_disk,
             log_read,
             snapshots: self.snapshot_failures(),

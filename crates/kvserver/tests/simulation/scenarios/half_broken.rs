@@ -197,6 +197,29 @@ fn a_leader_whose_lossy_or_narrow_links_keep_writes_waiting_gives_way() {
 }
 
 #[test]
+fn a_leader_is_not_ready_while_it_transfers_over_its_narrow_links() {
+    with_preferred_leader(|cluster, leader, other| {
+        defects::narrow(cluster, leader, Direction::Out, 20_000);
+        let end = time::now() + BOUND;
+        concurrently(4, |part| {
+            let is_transferring =
+                || leader.readiness().is_err_and(|it| it.contains("transfers the leadership"));
+            if part == 0 {
+                return within(BOUND, || is_transferring().then_some(()).ok_or("it is ready".to_owned()));
+            }
+            let mut client = other.connect();
+            while time::now() < end {
+                let value = String::from_iter((0..500).map(|_| format!("{:016x}", fiber_runtime::random())));
+                client.call(&format!("SET {part} {value}"));
+                time::sleep(SECOND / 10);
+            }
+        });
+        assert_ne!(cluster.leader(0).id, leader.id);
+        assert_eq!(leader.readiness(), Ok(()));
+    });
+}
+
+#[test]
 fn a_data_node_that_is_behind_and_a_witness_take_over_from_a_leader_behind_a_wrong_mtu() {
     for direction in DIRECTIONS {
         scenario(Layout { witness: Some(2), ..Layout::default() }, |cluster| {
