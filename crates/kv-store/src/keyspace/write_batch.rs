@@ -365,7 +365,7 @@ impl<'a> WriteBatch<'a> {
     pub fn begin(&mut self, index: u64) {
         /// At least one in this number of entries carries the time, because such an entry also
         /// removes some expired keys.
-        const ENTRIES_PER_TIME: u64 = 64;
+        const ENTRIES_PER_TIME: u64 = 128;
         assert!(index > self.revision, "entry {index} begins on revision {}", self.revision);
         let has_time =
             self.time > self.logged_time || index.is_multiple_of(ENTRIES_PER_TIME) || self.is_detailed;
