@@ -53,7 +53,7 @@ pub(super) fn supervise(
 ) -> Result<(), NodeError> {
     let id = running.node.id.0;
     let stop_timeout = running.node.config.settings.stop_timeout_ms;
-    let (mut running, reason) = loop {
+    let (mut running, mut reason) = loop {
         watch(&mut running, sender);
         let report = match events.recv().expect("the caller has a sender") {
             Event::Stop(reason) => break (Some(running), reason),
@@ -77,7 +77,14 @@ pub(super) fn supervise(
         Stop::Failed(error) => tracing::error!(%error, "stopping: the replica cannot go on"),
     }
     if let (Stop::Signal(_), Some(running)) = (&reason, &running) {
-        stop_guard::await_turn(&running.node, |length| events.recv_until(time::now() + length).is_err());
+        stop_guard::await_turn(&running.node, |length| {
+            let Ok(event) = events.recv_until(time::now() + length) else { return true };
+            if let Event::Stop(failure @ (Stop::Failed(_) | Stop::Refused(_))) = event {
+                tracing::error!("the node has failed while it waited to stop");
+                reason = failure;
+            }
+            false
+        });
     }
     let is_graceful = matches!(reason, Stop::Signal(_) | Stop::InputClosed | Stop::Command);
     if is_graceful && let Some(running) = &running {

@@ -112,3 +112,21 @@ fn a_node_on_all_addresses_shows_its_ipv4_clients_as_such() {
     let client = reply(ports.resp, "CLIENT INFO");
     assert!(client.contains(" addr=127.0.0.1:") && client.contains(" laddr=127.0.0.1:"), "{client}");
 }
+
+#[test]
+fn a_node_that_fails_while_it_waits_to_stop_exits_with_an_error() {
+    let fixture = Fixture::new(3, "stop_guard=127.0.0.1\nsnapshot_log_bytes=64KiB\n");
+    let [_first, third] = ["0", "2"].map(|id| fixture.start_quietly(id));
+    let mut waiting = Guard::start(fixture.kvserver(&["--id", "1"]).stderr(Stdio::piped()));
+    let mut log = Lines::of(waiting.0.stderr.take().unwrap());
+    wait_for_success(|| fixture.kvctl(&["health"]));
+    drop(third);
+    waiting.signal("TERM");
+    log.wait_for("the majority needs this node");
+    std::fs::remove_dir_all(fixture.data().join("node-1/wal")).unwrap();
+    wait_until("the failure of the log", || {
+        fixture.kvctl(&["put", "filler", &"x".repeat(100_000), "--timeout-ms", "500"]);
+        waiting.0.try_wait().unwrap().is_some()
+    });
+    assert_eq!(waiting.wait_for_end().code(), Some(1));
+}
