@@ -220,7 +220,8 @@ impl Timing {
         self.current.is_none() && self.passes == 0 && goal.bytes * 2 < self.goal_bytes
     }
 
-    pub(super) fn is_slow(&self) -> bool {
+    #[cfg(feature = "replica")]
+    fn is_slow(&self) -> bool {
         self.slow.is_some()
     }
 
