@@ -89,28 +89,32 @@ class Release:
 
     def take_down(self, pod: str) -> None:
         """Restarts a pod, which cannot start again until `bring_up`."""
-        [folder] = self.volume(pod).glob("node-*")
-        os.chown(folder, 0, 0)
-        folder.chmod(0)
+        # Only a start opens this file, so the node works until it has stopped.
+        [lock] = self.volume(pod).glob("node-*/wal/LOCK")
+        os.chown(lock, 0, 0)
+        lock.chmod(0)
         self.delete(pod)
 
     def bring_up(self, pod: str) -> None:
-        [folder] = self.volume(pod).glob("node-*")
-        os.chown(folder, 65532, 65532)
-        folder.chmod(0o700)
+        [lock] = self.volume(pod).glob("node-*/wal/LOCK")
+        os.chown(lock, 65532, 65532)
+        lock.chmod(0o600)
         self.delete(pod)
 
     def assert_a_node_waits(self, seconds: float = 0) -> None:
         """A terminating node says that the majority needs it, and it stays for this long."""
 
-        def waiting() -> list[str]:
-            return [name for name in self.terminating() if "the majority needs this node" in kubectl("logs", "-n", self.name, name)]
-
         def is_running(pod: Any) -> bool:
             return any("running" in it["state"] for it in pod["status"].get("containerStatuses", []))
 
-        until("a node waits", lambda: waiting() and sum(map(is_running, self.pods().values())) == 2)
-        uids = {self.pods()[name]["metadata"]["uid"] for name in waiting()}
+        def waits(pod: Any) -> bool:
+            return "deletionTimestamp" in pod["metadata"] and "the majority needs this node" in kubectl("logs", "-n", self.name, pod["metadata"]["name"])
+
+        def waiting() -> set[str]:
+            running = list(filter(is_running, self.pods().values()))
+            return {pod["metadata"]["uid"] for pod in running if len(running) == 2 and waits(pod)}
+
+        uids = until("a node waits", waiting)
         throughout("it waits", seconds, lambda: uids <= self.uids())
 
     def uids(self) -> set[str]:
