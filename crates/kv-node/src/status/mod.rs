@@ -35,7 +35,8 @@ use flushes::Flushes;
 pub use redis_replicas::RedisReplicas;
 
 /// The question of `KvClients` whether a node is ready. The answer's `lines` has the reason if it
-/// is not, and its `count` is 1 if the node waits for its turn to stop.
+/// is not, and its `count` is 1 if the node waits for its turn to stop. A node that wants to
+/// stop adds its ID: the other one must then also reach a majority without it.
 pub const IS_READY: &str = "is-ready";
 
 pub struct StatusReporter {

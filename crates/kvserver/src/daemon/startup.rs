@@ -109,6 +109,7 @@ pub(super) fn start_on(
         listener: resp.as_ref().map(|(handle, _)| handle.clone()),
         auth: Arc::clone(&node.requests.auth),
         node: Arc::clone(&node.services.api),
+        peers: Arc::clone(&node.peers),
         leaving: Arc::clone(&node.leaving),
     };
     let rpc = open_rpc(addresses.rpc, &node, &replica, clients, limits, tls.as_ref());

@@ -112,7 +112,8 @@ fn ask(node: &Node, health: &Health) -> Vec<Voter> {
     let deadline = time::now() + ANSWER_TIMEOUT + node.group.round_trip() * 2;
     let others = node.members.member_entries().into_iter().filter(|it| it.votes && it.id != node.id.0);
     at_once(others, |member| {
-        let answer = node.api().ask_about_clients(&member.rpc, vec![IS_READY.into()], deadline);
+        let question = vec![IS_READY.into(), node.id.0.to_string().into()];
+        let answer = node.api().ask_about_clients(&member.rpc, question, deadline);
         let absence = match &answer {
             Ok(answer) if !answer.lines.is_empty() => Some(answer.lines.clone()),
             // A data node of the previous release refuses the question.

@@ -4,14 +4,17 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use fiber_rpc::{CallContext, Dispatch, Status};
+use fiber_rpc::{CallContext, ChannelState, Dispatch, Status};
 use kv_listeners::api::NodeApi;
 use kv_listeners::resp::ServerHandle;
 use kv_node::auth::users::Auth;
+use kv_node::peers::connections::Peers;
 use kv_node::status::IS_READY;
+use kv_protocol::command::health::spare_voters;
 use kv_protocol::wire::hot_keys::TOP;
 use kv_protocol::wire::proto::{ClientsRequest, ClientsResponse, KvClients};
 use kv_store::redis::renames::Renames;
+use raft_core::core::NodeId;
 
 use super::gate;
 use super::renames::rights_of_client;
@@ -22,6 +25,7 @@ pub(crate) struct ClientsService {
     pub(crate) auth: Arc<Auth>,
     pub(crate) renames: Renames,
     pub(crate) node: Arc<NodeApi>,
+    pub(crate) peers: Arc<Peers>,
     pub(crate) leaving: Arc<Leaving>,
 }
 
@@ -32,6 +36,22 @@ pub(crate) struct Leaving {
     pub(crate) is_asked: AtomicBool,
     /// It claims the turn to stop, or has it.
     pub(crate) claims: AtomicBool,
+}
+
+impl ClientsService {
+    /// Returns a reason unless this node is connected to a majority without `leaver`. A voter that
+    /// has just returned can be ready before the other followers know its new address.
+    fn lack_without(&self, leaver: u64) -> Option<String> {
+        let health = self.node.health();
+        let is_connected = |id| {
+            let channel = self.peers.transport().channel(NodeId(id));
+            channel.is_some_and(|channel| channel.state() == ChannelState::Healthy)
+        };
+        let is_there = |id| id == self.node.id().0 || id != leaver && is_connected(id);
+        let voters = health.members.iter().filter(|member| member.votes);
+        let spare = spare_voters(voters.map(|it| (is_there(it.id), health.witnesses.contains(&it.id))));
+        spare.is_none().then(|| format!("it reaches no majority without node {leaver}"))
+    }
 }
 
 impl KvClients for ClientsService {
@@ -46,9 +66,13 @@ impl KvClients for ClientsService {
                 lines: serde_json::json!(keys).to_string(),
             });
         }
-        if request.words == [IS_READY] {
+        if let [question, leaver @ ..] = &request.words[..]
+            && question == IS_READY
+        {
             let claim = self.leaving.claims.load(SeqCst).then(|| "node is stopping".to_owned());
-            let lines = claim.or_else(|| self.node.ready().err()).unwrap_or_default();
+            let leaver = leaver.first().and_then(|id| str::from_utf8(id).ok()?.parse().ok());
+            let reason = claim.or_else(|| self.node.ready().err());
+            let lines = reason.or_else(|| self.lack_without(leaver?)).unwrap_or_default();
             return Ok(ClientsResponse { count: self.leaving.is_asked.load(SeqCst).into(), lines });
         }
         if rights.is_some() {

@@ -52,6 +52,23 @@ fn a_node_stops_only_when_the_voter_that_was_down_is_back() {
 }
 
 #[test]
+fn a_leader_stays_while_its_ready_followers_are_not_connected_to_each_other() {
+    in_simulation(|| {
+        let mut cluster = Cluster::start_ready(3, &[GUARD]);
+        let (leader, one) = (cluster.leader(), cluster.follower());
+        let other = NodeId((3 - leader - one) as u64);
+        cluster.node(one).peers.transport().channel(other).unwrap().close();
+        let signalled = cluster.signal(leader);
+        time::sleep(LONG);
+        assert!(cluster.running().all(|node| node.ready().is_ok()));
+        assert!(!signalled.is_finished());
+        cluster.stop(one);
+        cluster.restart(one);
+        wait_for_turn(&signalled);
+    });
+}
+
+#[test]
 fn of_two_nodes_that_get_a_signal_at_once_one_waits_for_the_other() {
     for_each_seed(4, |seed| {
         simulate(seed, move || {
