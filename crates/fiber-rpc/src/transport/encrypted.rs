@@ -25,9 +25,10 @@ pub(super) fn connect(
     deadline: Instant,
 ) -> io::Result<Transport> {
     let (config, name) = tls.session(host, peer);
-    let tls = TlsStream::client(stream, config, name, is_grpc.then_some(HTTP2))?;
+    // Each copy of the session in this frame would take a kilobyte from the stack of the handshake.
+    let tls = TlsStream::client(stream, config, name, is_grpc.then_some(HTTP2)).map(Box::new)?;
     match tls.handshake(Some(deadline)) {
-        Ok(()) => Ok(Transport::Tls(Box::new(tls))),
+        Ok(()) => Ok(Transport::Tls(tls)),
         Err(HandshakeError::NotTls { first }) => {
             let said = tls.read_foreign(first, time::now() + FOREIGN_TIMEOUT);
             Err(not_tls(&said))
