@@ -421,6 +421,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="KvStoreGone"}', value: 1}
 
+  # The nodes have addresses, and none has ever answered.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="kvserver", instance="a"}', values: "0x5"}
+      - {series: 'up{job="kvserver", instance="b"}', values: "0x5"}
+    promql_expr_test:
+      - eval_time: 3m
+        expr: *critical
+        exp_samples:
+          - {labels: '{alertname="KvStoreGone"}', value: 1}
+
   # A CA certificate expires in minute 5. Prometheus then rejects node b. Node c was removed before, and node d has a year left.
   - interval: 1m
     input_series:

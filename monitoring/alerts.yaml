@@ -21,10 +21,12 @@ groups:
 
       - alert: KvStoreGone
         # A pod that cannot start has no address, so it has no `up`. Beside other stores of the job, a store is missed for a day.
+        # The last line is for nodes that have not answered for a day, which KvShardDown does not know.
         expr: |
           max by (job, cluster) (last_over_time(kv_cluster_member_info[1d]))
             unless max by (job, cluster) (last_over_time(kv_cluster_member_info[1d]) and on (job, instance) up)
             or on (job) absent(up{job="kvserver"})
+            or (max by (job) (up{job="kvserver"}) == 0 unless on (job) last_over_time(kv_cluster_member_info[1d]))
         for: 2m
         labels: {severity: critical}
         annotations:

@@ -22,8 +22,9 @@ from writes import no_failed_write
 CHART = "packaging/helm/moon"
 # The image of `packaging/build image`. A release begins with IMAGE, which with-cluster.sh has made.
 NEXT = "image.tag=next"
+VOLUME = "extraVolumes[0].name=a,extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/a"
 # The check accepts this volume, but no node starts with it.
-CANNOT_START = "extraVolumes[0].name=a,extraVolumes[0].secret.secretName=mistyped,extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/a"
+CANNOT_START = f"{VOLUME},extraVolumes[0].hostPath.path=/mistyped,extraVolumes[0].hostPath.type=Directory"
 # Longer than a node waits before it gives up on a majority.
 LONG_WAIT_SECONDS = 15
 
@@ -117,6 +118,13 @@ class Release:
         uids = until("a node waits", waiting)
         throughout("it waits", seconds, lambda: uids <= self.uids())
 
+    def assert_no_rollback_to_the_override(self) -> None:
+        """The previous revision has unsafeRestarts."""
+        current = json.loads(run(self.program, "status", self.name, "-n", self.name, "-o", "json"))["version"]
+        assert "has unsafeRestarts" in refusal(self.roll_back)
+        assert len(get("services", "-n", self.name)["items"]) == 3
+        self.roll_back(str(current))
+
     def uids(self) -> set[str]:
         return {pod["metadata"]["uid"] for pod in self.pods().values()}
 
@@ -173,6 +181,10 @@ def three() -> None:
         ("resources.limits.memory=256Mi", "config.max_memory=37MiB"),
         ("auth.existingSecret=mistyped", "Secret mistyped"),
         ("auth.existingSecret=three-moon,auth.existingSecretPasswordKey=mistyped", "key mistyped"),
+        ("serviceAccount.name=mistyped", "ServiceAccount mistyped"),
+        (f"{VOLUME},extraVolumes[0].secret.secretName=mistyped", "Secret mistyped"),
+        (f"{VOLUME},extraVolumes[0].configMap.name=mistyped", "ConfigMap mistyped"),
+        (f"{VOLUME},extraVolumes[0].persistentVolumeClaim.claimName=mistyped", "PersistentVolumeClaim mistyped"),
         ("config.no_such_key=1", "pre-upgrade"),
     ):
         assert advice in refusal(partial(release.helm, value)), value
@@ -193,7 +205,7 @@ def three() -> None:
 
 
 def single() -> None:
-    """A rollback to a revision that the check has refused does not stop a standalone node."""
+    """A rollback to a revision that the check has refused does not stop a standalone node. A service account comes and goes."""
     release = Release("single", "architecture=standalone")
     release.apply()
     uids = release.uids()
@@ -202,6 +214,10 @@ def single() -> None:
     release.roll_back("1")
     release.apply()
     assert release.uids() == uids
+    release.apply("serviceAccount.create=true")
+    assert "would delete" in refusal(partial(release.helm, "serviceAccount.name=single-moon"))
+    release.apply()
+    assert [pod["spec"]["serviceAccountName"] for pod in release.pods().values()] == ["default"]
     release.uninstall()
 
 
@@ -238,6 +254,7 @@ def mistakes() -> None:
     release.helm(NEXT, "unsafeRestarts=true")
     until("pod 2 is new", lambda: not release.terminating() and release.pods().get("mistakes-moon-2"))
     release.helm(NEXT)
+    release.assert_no_rollback_to_the_override()
     release.uninstall()
 
 
@@ -269,7 +286,13 @@ def witness() -> None:
         kubectl("delete", "pods", "-n", "witness", "-l", "app.kubernetes.io/component")
         release.settle()
     assert connect().call("GET", "greeting") == "hello"
-    release.uninstall()
+
+    release.helm("unsafeRestarts=true")
+    release.helm()
+    release.assert_no_rollback_to_the_override()
+    run("helm3", "uninstall", "witness", "-n", "witness")
+    assert "still stopping" in refusal(release.helm)
+    until("all pods are gone", lambda: not release.pods())
 
 
 def rendered() -> None:
@@ -343,7 +366,7 @@ def disasters() -> None:
     release.helm()
     kubectl("delete", "pods", "-n", "lost", "-l", "app.kubernetes.io/instance=lost")
     release.settle()
-    release.connector()().pipeline([("SET", f"key:{n}", n) for n in range(1000)])
+    release.connector()().pipeline([("SET", f"key:{n}", n) for n in range(1000)] + [("ACL", "SETUSER", "app", "on", ">own", "+@read")])
     kvctl = "-- kvctl -f /etc/kvserver/kv.conf"
     file = f"{tempfile.mkdtemp()}/lost.backup"
     run("sh", "-c", f"kubectl exec -n lost lost-moon-0 {kvctl} backup - > {file}")
@@ -374,8 +397,10 @@ def disasters() -> None:
 
     fresh = Release("fresh", "architecture=standalone")
     fresh.apply()
-    run("sh", "-c", f"kubectl exec -i -n fresh fresh-moon-0 {kvctl} restore - < {file}")
-    assert fresh.connector()().call("MGET", "key:0", "key:999") == ["0", "999"]
+    run("sh", "-c", f"kubectl exec -i -n fresh fresh-moon-0 {kvctl} restore --users - < {file}")
+    client = fresh.connector()()
+    assert client.call("MGET", "key:0", "key:999") == ["0", "999"]
+    assert client.call("AUTH", "app", "own") == "OK"
     fresh.uninstall()
 
 
@@ -398,6 +423,15 @@ def from_release() -> None:
         assert len(release.uids() - uids) == 3
         assert release.secrets() == secrets
         assert release.kvctl("health", "--wait=90s").startswith("healthy")
+        # The old image refuses the data, so the rollback ends at its first pod.
+        with no_failed_write(connect):
+            uids = release.uids()
+            release.roll_back()
+            if values:
+                release.assert_a_node_waits(LONG_WAIT_SECONDS)
+            until("a pod is new", lambda uids=uids, release=release: release.uids() - uids)
+            release.roll_back()
+            release.settle()
         release.uninstall()
 
 
@@ -437,7 +471,7 @@ def embedded() -> None:
     larger = Release("larger")
     larger.apply()
     kvctl = "-- kvctl -f /etc/kvserver/kv.conf"
-    run("sh", "-c", f"kubectl exec -n shop shop-redis-0 {kvctl} backup - | kubectl exec -i -n larger larger-moon-0 {kvctl} restore -")
+    run("sh", "-c", f"kubectl exec -n shop shop-redis-0 {kvctl} backup - | kubectl exec -i -n larger larger-moon-0 {kvctl} restore --users -")
     assert larger.kvctl("get", "greeting") == "hello\n"
     larger.uninstall()
     release.uninstall()

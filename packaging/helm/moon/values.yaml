@@ -78,7 +78,8 @@ serviceAccount:
 # For a standalone node it also runs before a rollback. If it refuses that, name a good revision: `helm rollback NAME REVISION`.
 skipCheck: false
 # For repairs: the nodes stop even if the majority needs them, also those that are waiting already. The chart then does not
-# refuse an upgrade because of a missing Secret, a lower memory limit or another clusterDomain. Unset it afterwards.
+# refuse an upgrade because of a missing object, a lower memory limit or another clusterDomain. Unset it afterwards.
+# A rollback to a revision with this value is refused, and Helm then accepts no upgrade until you have rolled back to another one.
 unsafeRestarts: false
 # After the loss of two volumes: the occasion that `kvctl status` shows for --vote-without-data. It applies only to that incident.
 voteWithoutData: ""

@@ -27,7 +27,7 @@ strict_ports=on
 sentinel_port_offset=100
 replica_port_offset=200
 {{- if eq .Values.architecture "replication" }}
-stop_guard={{ $name }}-guard.{{ .Release.Namespace }}.svc
+stop_guard={{ include "moon.guardName" . }}.{{ .Release.Namespace }}.svc
 {{- end }}
 {{- range $id := until (eq .Values.architecture "standalone" | ternary 1 3) }}
 {{- if and $.Values.witness.enabled (eq $id 2) }}

@@ -31,9 +31,14 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{ .Values.persistence.storageClass | default (.Values.global).defaultStorageClass | default (.Values.global).storageClass | default "" }}
 {{- end }}
 
-{{/* Empty for the default of the namespace. */}}
+{{/* Never empty, because Kubernetes keeps the former account of a template that names none. */}}
 {{- define "moon.serviceAccountName" -}}
-{{- with .Values.serviceAccount }}{{ .name | default (empty .create | ternary "" (include "moon.fullname" $)) }}{{ end }}
+{{ (.Values.serviceAccount).name | default (empty (.Values.serviceAccount).create | ternary "default" (include "moon.fullname" .)) }}
+{{- end }}
+
+{{/* The Service of stop_guard. With a witness, it is one that a rollback to 0.6.0 keeps, which restarts two voters at once. */}}
+{{- define "moon.guardName" -}}
+{{ include "moon.fullname" . }}-{{ .Values.witness.enabled | ternary "witness" "guard" }}
 {{- end }}
 
 {{/* Empty if the chart is rendered without a cluster, as `helm template` and Argo CD do. */}}

@@ -51,9 +51,7 @@ metadata:
   annotations: {{- merge $annotations .Values.podAnnotations | toYaml | nindent 4 }}
 spec:
   {{- include "moon.podBasics" . | nindent 2 }}
-  {{- with include "moon.serviceAccountName" . }}
-  serviceAccountName: {{ quote . }}
-  {{- end }}
+  serviceAccountName: {{ include "moon.serviceAccountName" . | quote }}
   # A node waits with its stop while the majority needs it, so Kubernetes must not kill it meanwhile. This is a year.
   terminationGracePeriodSeconds: {{ eq .Values.architecture "standalone" | ternary 30 31536000 }}
   {{- $selector := dict "matchLabels" (include "moon.selector" . | fromYaml) | toJson }}

@@ -9,7 +9,7 @@ metadata:
 spec:
   {{- include "moon.podBasics" . | nindent 2 }}
   {{- $account := include "moon.serviceAccountName" . }}
-  {{- if and $account (lookup "v1" "ServiceAccount" .Release.Namespace $account) }}
+  {{- if and (ne $account "default") (lookup "v1" "ServiceAccount" .Release.Namespace $account) }}
   # It may have the Secrets that pull the image.
   serviceAccountName: {{ quote $account }}
   {{- end }}
@@ -46,4 +46,15 @@ spec:
   backoffLimit: 0
   ttlSecondsAfterFinished: 86400
   template: {{- $pod | nindent 4 }}
+{{- end }}
+{{- if and .Values.unsafeRestarts (include "moon.hasCluster" .) }}
+---
+# A rollback would turn unsafeRestarts on unnoticed. Kubernetes refuses this name, and Helm shows it.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: This revision has unsafeRestarts. Roll back to another one
+  namespace: {{ .Release.Namespace | quote }}
+  annotations:
+    helm.sh/hook: pre-rollback
 {{- end }}

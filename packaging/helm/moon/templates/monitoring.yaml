@@ -33,12 +33,13 @@ spec:
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
 {{- end }}
 {{- if .Values.metrics.prometheusRule.enabled }}
-{{- /* Each selector gets the labels of this release, so that two releases do not alert for each other. */}}
+{{- /* Each selector gets the labels of this release, so that two releases do not alert for each other. Alertmanager routes by the namespace. */}}
 {{- $scope := printf "namespace=%q,service=\"%s-headless\"" .Release.Namespace $name }}
 {{- $metric := `\b(up|kv_\w+)` }}
 {{- $rules := .Files.Get "files/alerts.yaml" | fromYaml }}
 {{- range $rules.groups }}
 {{- range .rules }}
+{{- $_ := set .labels "namespace" $.Release.Namespace }}
 {{- $scoped := regexReplaceAll (print $metric `\{`) .expr (printf "${1}{%s," $scope) }}
 {{- $_ := set . "expr" (regexReplaceAll (print $metric `([^\w{]|$)`) $scoped (printf "${1}{%s}${2}" $scope)) }}
 {{- end }}

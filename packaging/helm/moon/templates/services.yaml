@@ -44,26 +44,16 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}-guard
+  name: {{ include "moon.guardName" . }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "moon.labels" . | nindent 4 }}
 spec:
-  ports:
-    - {name: unused, port: 21920}
-{{- end }}
-{{- if .Values.witness.enabled }}
----
-# Only for the upgrade from 0.6.0, whose data nodes stop when an upgraded witness answers here.
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ $name }}-witness
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "moon.labels" . | nindent 4 }}
-spec:
+  {{- if .Values.witness.enabled }}
+  # For the upgrade from 0.6.0, whose data nodes stop when an upgraded witness answers here.
   selector:
     {{- include "moon.selector" . | nindent 4 }}
     moon.internal/revision: guarded
+  {{- end }}
   ports:
     - {name: rpc, port: 21920}
 {{- end }}
