@@ -122,7 +122,7 @@ class Release:
         """The previous revision has unsafeRestarts."""
         current = json.loads(run(self.program, "status", self.name, "-n", self.name, "-o", "json"))["version"]
         assert "has unsafeRestarts" in refusal(self.roll_back)
-        assert len(get("services", "-n", self.name)["items"]) == 3
+        assert [it["spec"]["type"] for it in get("services", "-n", self.name)["items"]] == ["ClusterIP"] * 3
         self.roll_back(str(current))
 
     def uids(self) -> set[str]:

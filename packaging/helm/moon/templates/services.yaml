@@ -38,9 +38,9 @@ spec:
   ports:
     - {name: rpc, port: 21920}
     - {name: http, port: 21940}
-{{- if and (eq .Values.architecture "replication") (not .Values.unsafeRestarts) }}
+{{- if eq .Values.architecture "replication" }}
 ---
-# While this name resolves, no node stops if the majority needs it. Unlike a file or a flag, its removal reaches a terminating pod.
+# While this name resolves, no node stops if the majority needs it. Unlike a file or a flag, its change reaches a terminating pod.
 apiVersion: v1
 kind: Service
 metadata:
@@ -48,7 +48,11 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "moon.labels" . | nindent 4 }}
 spec:
-  {{- if .Values.witness.enabled }}
+  {{- if .Values.unsafeRestarts }}
+  # An alias of a name that does not exist. `kubectl apply` would not delete a Service that is left out.
+  type: ExternalName
+  externalName: none.{{ include "moon.domain" . }}
+  {{- else if .Values.witness.enabled }}
   # For the upgrade from 0.6.0, whose data nodes stop when an upgraded witness answers here.
   selector:
     {{- include "moon.selector" . | nindent 4 }}
