@@ -485,7 +485,7 @@ def main() -> None:
         began = time.monotonic()
         try:
             parts[name]()
-        except (AssertionError, OSError, Refused):
+        except (AssertionError, OSError, Refused, subprocess.TimeoutExpired):
             print(kubectl("get", "pods", "-A"), kubectl("get", "events", "-A", "--field-selector=type=Warning,reason!=Unhealthy"))
             for pod in get("pods", "-A")["items"]:
                 subprocess.run(["kubectl", "logs", "--tail=15", "--prefix", "-n", pod["metadata"]["namespace"], pod["metadata"]["name"]], check=False)
