@@ -100,6 +100,7 @@ def wait(
         try:
             if found := look():
                 return found
+            last_error = ""
         except retried as error:
             last_error = f": {error!r}"
         # A long wait takes little CPU time, and ends at most 1 % late.
