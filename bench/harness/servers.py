@@ -343,7 +343,8 @@ class Redis(Server):
         with self.nodes[0].client() as client:
             if not self.replicas:
                 return client.call("EXISTS", "ready") == 0
-            return client.pipeline([["SET", "ready", 1], ["DEL", "ready"], ["WAITAOF", 1, self.replicas, 100]])[2] == [1, self.replicas]
+            # An idle replica reports its fsync only once a second.
+            return client.pipeline([["SET", "ready", 1], ["DEL", "ready"], ["WAITAOF", 1, self.replicas, 2000]])[2] == [1, self.replicas]
 
     def is_saving(self) -> bool:
         return any(usage.children(node.pid) for node in self.nodes)
