@@ -414,6 +414,15 @@ def contestant(session: Session, name: str) -> Server:
     return recipes[name]()
 
 
+def start_others(session: Session, builds: list[tuple[str, Path]]) -> dict[str, Server]:
+    """Starts three nodes and one node of each other build. The names are those of this build's servers, with a suffix."""
+    others: dict[str, Server] = {}
+    for label, program in builds:
+        for name, nodes, title in ("kvserver", 3, "3 nodes"), ("single", 1, "1 node"):
+            others[f"{name}@{label}"] = session.enter_context(Kvserver(session, nodes, title=f"{title}, {label}", program=program))
+    return others
+
+
 def start_all(session: Session, names: Sequence[str]) -> dict[str, Server]:
     """Starts these servers for the rest of the session. Reports and leaves out the rivals whose programs are missing."""
     session.programs.own("kvserver")
