@@ -14,15 +14,17 @@
 //! ```
 //!
 //! No function is called at the beginning of an initialiser, so this cannot be prevented. But the
-//! destructor is registered when the first initialiser ends. Until then only initialisers have the
-//! address of the thread-local. So if it is on the stack of a suspended fiber, that fiber is in an
-//! initialiser, too, and the program is warned before the harm is done. The warning is given only
-//! once, because the search takes time. A simulation always searches, and stops the other fiber.
+//! destructor is registered when the first initialiser ends. A suspended fiber is in the same
+//! initialiser if its stack has the address of the thread-local, and a return address in the
+//! function that calls the initialiser. So the program is warned before the harm is done. The
+//! warning is given only once, because the search takes time. A simulation always searches, and
+//! stops the other fiber.
 
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::engine::fiber::header::Header;
+use crate::engine::fiber::thread_locals::Function;
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::registers;
 use crate::hook::outcome::Errno;
@@ -47,12 +49,11 @@ pub(super) fn check(address: usize) {
     if is_simulated == Some(true) || IS_REPORTED.load(Ordering::Relaxed) {
         return;
     }
-    let Some(warning) = Worker::with_current_fiber(|worker, fiber| warning(worker, fiber, address)).flatten()
-    else {
-        return;
-    };
-    if !IS_REPORTED.swap(true, Ordering::Relaxed) {
-        let errno = Errno::save();
+    let errno = Errno::save();
+    let warning = Worker::with_current_fiber(|worker, fiber| warning(worker, fiber, address)).flatten();
+    if let Some(warning) = warning
+        && !IS_REPORTED.swap(true, Ordering::Relaxed)
+    {
         // The report is made on another thread, because the caller may be in the middle of a
         // subscriber.
         let publish = move || match trace::has_subscriber() {
@@ -60,8 +61,8 @@ pub(super) fn check(address: usize) {
             false => drop(std::io::stderr().write_all(format!("fiber-runtime: {warning}.\n").as_bytes())),
         };
         trace::report_on_thread(publish);
-        let _: isize = errno.finish(Ok(0), 0);
     }
+    let _: isize = errno.finish(Ok(0), 0);
 }
 
 fn warning(worker: &Worker, fiber: &Header, address: usize) -> Option<String> {
@@ -69,7 +70,7 @@ fn warning(worker: &Worker, fiber: &Header, address: usize) -> Option<String> {
     let mut left = MOST_FIBERS;
     worker.for_each_started(0, |neighbour| {
         left -= 1;
-        if registers::is_on_stack(neighbour, address) {
+        if registers::is_on_stack(neighbour, |word| word == address) && shares_initialiser(neighbour) {
             other = Some(neighbour.id);
         }
         other.is_none() && left > 0
@@ -82,4 +83,17 @@ fn warning(worker: &Worker, fiber: &Header, address: usize) -> Option<String> {
         worker.index(),
         worker.shared().config().name,
     ))
+}
+
+/// Whether `neighbour` seems to be in the initialiser that the calling fiber is in. The address of
+/// the value proves too little: other code can leave the same word on a stack, and a `const`
+/// thread-local registers its destructor without any initialiser.
+fn shares_initialiser(neighbour: &Header) -> bool {
+    let initialisers = Function::Initialiser.addresses();
+    match initialisers.entered() {
+        // Each thread-local has its own instance of the function.
+        Some(own) => registers::is_on_stack(neighbour, |word| own.contains(&word)),
+        // Without symbols there is only the address.
+        None => initialisers.is_empty(),
+    }
 }

@@ -317,6 +317,8 @@ fn two_fibers_in_the_initialiser_of_a_thread_local_are_reported_before_it_is_dro
     }
 
     if is_child() {
+        // Only the first report is made, so a false one would take the place of the true one.
+        make_thread_locals_beside_their_addresses();
         let initialise = || {
             DOES_NOT_WAIT.with(|_| yield_now());
             // The value is not borrowed across a wait, so no harm is done.
@@ -330,4 +332,28 @@ fn two_fibers_in_the_initialiser_of_a_thread_local_are_reported_before_it_is_dro
     }
     let message = message_of_child();
     assert!(message.contains("thread-local") && message.contains("fiber_runtime::no_yield"), "{message}");
+    assert!(message.contains("'test'"), "{message}");
+}
+
+/// A fiber makes two thread-locals, while its neighbour has their addresses without using them.
+#[cfg(target_arch = "x86_64")]
+fn make_thread_locals_beside_their_addresses() {
+    thread_local! {
+        static BASE: u8 = const { 0 };
+        static CONSTANT: String = const { String::new() };
+        static LAZY: String = String::from("made");
+    }
+    fn address<T>(key: &'static thread::LocalKey<T>) -> usize {
+        key.with(|value| std::ptr::from_ref(value).addr())
+    }
+
+    // Thread-locals are as far apart in each thread.
+    let offsets = [address(&CONSTANT), address(&LAZY)].map(|it| it.wrapping_sub(address(&BASE)));
+    let runtime = crate::common::start(fiber_runtime::Runtime::builder().workers(1).name("false")).unwrap();
+    let neighbour = runtime.spawn(move || {
+        let addresses = std::hint::black_box(offsets.map(|offset| address(&BASE).wrapping_add(offset)));
+        let made = spawn_local(|| [address(&CONSTANT), address(&LAZY)]).join().unwrap();
+        assert_eq!(&made, std::hint::black_box(&addresses));
+    });
+    neighbour.join().unwrap();
 }

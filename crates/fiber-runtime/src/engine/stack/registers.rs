@@ -95,9 +95,9 @@ pub(crate) unsafe fn of_interrupted(_context: *const libc::c_void) -> Option<Reg
     None
 }
 
-/// Whether `address` is on the stack of a fiber of the calling worker, which is suspended.
+/// Whether a `wanted` address is on the stack of a fiber of the calling worker, which is suspended.
 #[cfg(feature = "hook")]
-pub(crate) fn is_on_stack(fiber: &Header, address: usize) -> bool {
+pub(crate) fn is_on_stack(fiber: &Header, wanted: impl Fn(usize) -> bool) -> bool {
     use crate::engine::fiber::header::Phase;
 
     /// The bytes that a switch pushes onto the stack. [`of_suspended`] describes them.
@@ -111,7 +111,7 @@ pub(crate) fn is_on_stack(fiber: &Header, address: usize) -> bool {
     // Registers that the switch has saved are below the stack pointer.
     let place = registers.sp - SAVED_BYTES..frames_of(fiber).end;
     // SAFETY: the part of its stack that is in use.
-    unsafe { any_word(place, |word| word == address as u64) }
+    unsafe { any_word(place, |word| wanted(word as usize)) }
 }
 
 /// Whether `wanted` is true for a word in `place`, a part of a stack.

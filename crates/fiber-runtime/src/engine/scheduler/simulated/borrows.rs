@@ -48,18 +48,14 @@ impl SimState {
             return;
         }
         let initialisers = Function::Initialiser.addresses();
-        let mut own = None;
-        frames::walk(|frame| {
-            own = initialisers.find(frame.ip().addr());
-            own.is_none()
-        });
+        let own = initialisers.entered();
         others.retain(|other| match own {
             // Each thread-local has its own instance of the function.
             Some(own) => {
                 worker.visit(other.header(), || frames::is_inside(slice::from_ref(own))) == Some(true)
             }
             // Without symbols there is only the address, which may be left from an earlier thread.
-            None => initialisers.is_empty() && registers::is_on_stack(other.header(), address),
+            None => initialisers.is_empty() && registers::is_on_stack(other.header(), |it| it == address),
         });
         for other in others {
             if !self.is_clearing() {

@@ -1,4 +1,4 @@
-//! Finds the functions by whose frames a simulation recognises what a fiber is doing, and the
+//! Finds the functions by whose frames the runtime recognises what a fiber is doing, and the
 //! static in which `std` notes an exit.
 
 use std::ops::{Deref, Range};
@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 use super::functions::{FUNCTION_TYPE, STATIC_TYPE};
 use super::{ANCHOR, elf};
 use crate::engine::fiber::plain_calls::disabled;
+use crate::engine::stack::frames;
 
 /// A function of `std` or of another library.
 #[derive(Clone, Copy)]
@@ -71,6 +72,16 @@ impl Addresses {
     pub(crate) fn find(&self, address: usize) -> Option<&Range<usize>> {
         let after = self.0.partition_point(|function| function.start <= address);
         self.0[..after].last().filter(|function| function.contains(&address))
+    }
+
+    /// Returns the innermost copy that the calling fiber is in.
+    pub(crate) fn entered(&self) -> Option<&Range<usize>> {
+        let mut entered = None;
+        frames::walk(|frame| {
+            entered = self.find(frame.ip().addr());
+            entered.is_none()
+        });
+        entered
     }
 }
 
