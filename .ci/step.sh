@@ -60,6 +60,12 @@ checked() { # argument...
     RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=--cap-lints=warn cargo "$@"
 }
 
+# Leaves the CPU, and Cargo's lock on target/debug, to the tests that run beside a step.
+yield_to_tests() {
+    renice -n 19 $$ >/dev/null
+    export CARGO_TARGET_DIR=$PWD/target/documentation
+}
+
 # Fails if `checked` warns, as Clippy does with `-D warnings`. Cargo repeats the warnings for what it has built before.
 without_warnings() { # argument...
     checked "$@" --color never 2>&1 | awk '{ print; fflush() } /^warning: .* generated [0-9]+ warning/ { warns = 1 } END { exit warns }'
