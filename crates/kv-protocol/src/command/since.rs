@@ -16,7 +16,7 @@
 //! Raise [`OLDEST_VERSION`] to the version of that release, and delete the constants up to it.
 
 /// The version of this program.
-pub const APPLICATION_VERSION: u16 = 11;
+pub const APPLICATION_VERSION: u16 = 12;
 
 /// The version of the previous release. Every node that takes part understands it.
 pub const OLDEST_VERSION: u16 = 10;
