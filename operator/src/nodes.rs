@@ -144,6 +144,8 @@ impl<'a> Nodes<'a> {
         let output = Command::new(self.kvctl)
             .args([
                 "--json",
+                // The operator observes the result of each step itself.
+                "--accept-warnings",
                 &format!("--endpoints={endpoints}"),
                 &format!("--timeout-ms={}", KVCTL_TIMEOUT.as_millis()),
             ])

@@ -27,11 +27,11 @@ use crate::{CtlError, help};
     version,
     about = "Reads and writes the keys of a cluster, and monitors and administers it",
     after_help = "Exit status:\n  \
-        0  success\n  \
+        0  everything was done\n  \
         1  error, missing key or failed comparison; `restore`, `import` and the `else` of `txn` may have written\n  \
         2  usage error\n  \
         3  outcome unknown: the write may have taken effect\n  \
-        4  `health` finds the store degraded, or `restore` or `import` has written less than was asked for\n\n\
+        4  a warning, `health` finds the store degraded, or `restore` or `import` has written less than was asked for\n\n\
         Examples:\n  \
         kvctl put greeting hello\n  \
         kvctl get greeting --json -f conf/test.conf\n  \
@@ -42,6 +42,9 @@ pub(crate) struct Arguments {
     /// Print one JSON object instead of text; values that are not UTF-8 are given as "value_hex"
     #[arg(long, global = true)]
     pub(crate) json: bool,
+    /// Exit with 0 after a warning, instead of 4
+    #[arg(long, global = true)]
+    pub(crate) accept_warnings: bool,
     /// Timeout of the whole operation, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 5000, global = true,
           value_parser = clap::value_parser!(u64).range(1..=600_000))]

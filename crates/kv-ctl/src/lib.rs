@@ -50,6 +50,7 @@ use kv_protocol::wire::Extent;
 use kv_store::acl::record;
 use kv_transfer::load::{LoadFlags, Policy};
 use kv_transfer::restore::run_one;
+use kv_transfer::terminal::take_warning;
 use kv_transfer::{backup, export, follow, import, redis, say, scan};
 
 use arguments::{Arguments, Command};
@@ -68,7 +69,7 @@ const OK: u8 = 0;
 const FAILED: u8 = 1;
 /// Exit status: whether the write took effect is not known.
 const UNKNOWN: u8 = 3;
-/// Exit status: a load has ended, but the cluster has less than was asked for.
+/// Exit status: the command has ended, but with a warning, or with less than was asked for.
 const PARTLY: u8 = 4;
 
 /// The number of keys after which `scan` fails without `--limit`.
@@ -94,7 +95,8 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     if let Command::Archive { action } = &arguments.command
         && let Some(result) = action.run_alone(&output, &|| arguments.cluster.config())
     {
-        return ExitCode::from(with_output(report(&output, result), &arguments.command));
+        let status = with_warnings(report(&output, result), arguments.accept_warnings);
+        return ExitCode::from(with_output(status, &arguments.command));
     }
     let session = match Session::open(&arguments, output) {
         Ok(session) => session,
@@ -104,7 +106,14 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     if status != OK && session.is_default && !session.endpoints.iter().any(Endpoint::is_listening) {
         say!("kvctl: {}", endpoints::no_local_node(endpoints::PACKAGE_CONF.as_ref()));
     }
-    ExitCode::from(with_output(status, &arguments.command))
+    ExitCode::from(with_output(with_warnings(status, arguments.accept_warnings), &arguments.command))
+}
+
+/// Returns the exit status of a command that may have printed warnings. No command decides that
+/// itself.
+fn with_warnings(status: u8, accepts_warnings: bool) -> u8 {
+    let has_warned = take_warning();
+    if status == OK && has_warned && !accepts_warnings { PARTLY } else { status }
 }
 
 /// Returns the exit status of a command whose output may be incomplete.
@@ -421,6 +430,7 @@ impl Session {
             let plan = self.clerk.run(move |clerk| follow::rehearse(clerk, &import, &node));
             let plan = plan.map_err(CtlError::Start)?;
             self.output.checks(&plan);
+            plan.warn();
             return Ok(if plan.refusal().is_some() { FAILED } else { OK });
         }
         let pause = self.clerk.run(move |clerk| follow::take_over(clerk, &import, &node));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use kv_client::Clerk;
 use kv_protocol::wire::WITNESS;
 use kv_protocol::wire::proto::{ChangeMemberRequest, MemberChange, MemberEntry};
-use kv_transfer::say;
+use kv_transfer::{note, say, warning};
 
 use crate::arguments::MemberCommand;
 use crate::endpoints::Endpoint;
@@ -57,7 +57,7 @@ pub(crate) fn run(session: &Session, action: &MemberCommand) -> Result<u8, CtlEr
                 return Ok(FAILED);
             }
             if members.iter().any(|member| member.id == *node && member.votes) {
-                say!("kvctl: warning: node {node} is a voter already, so this only removes node {old}");
+                note!("node {node} is a voter already, so this only removes node {old}");
             }
             let is_witness = members.iter().any(|member| member.id == *old && member.is_witness());
             let resp = &resp.clone().or_else(|| is_witness.then(|| WITNESS.to_owned()));
@@ -189,8 +189,8 @@ fn warn_of_typos(MemberEntry { id, rpc, resp, http, votes, .. }: &MemberEntry) {
             && host(address) != host(rpc)
             && !Endpoint::new(address.clone()).is_listening()
         {
-            say!(
-                "kvctl: warning: {flag} {address} names another host than {rpc}, and accepts no connection from \
+            warning!(
+                "{flag} {address} names another host than {rpc}, and accepts no connection from \
                  this machine. To correct it: kvctl member add {id} {rpc}{learner} {flag} HOST:PORT"
             );
         }

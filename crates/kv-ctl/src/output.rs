@@ -17,7 +17,7 @@ use kv_protocol::command::{Change, Event, Reply};
 use kv_protocol::wire::proto::MemberEntry;
 use kv_transfer::load::{Loaded, counted};
 use kv_transfer::terminal::{self, quoted};
-use kv_transfer::{files, say};
+use kv_transfer::{files, note, say, warning};
 use serde_json::{Map, Value, json};
 
 use crate::{causes, table};
@@ -266,8 +266,10 @@ impl Output {
     /// What an import or a restore has written and left out. Its sentence begins with `verb`.
     /// Returns the exit status.
     pub(crate) fn loaded(&self, verb: &str, loaded: &Loaded) -> u8 {
-        let Loaded { keys, left_out, names, replaced, trimmed, settings, warnings, shortfalls } = loaded;
-        warnings.iter().for_each(|warning| say!("kvctl: warning: {warning}"));
+        let Loaded { keys, left_out, names, replaced, trimmed, settings, notes, warnings, shortfalls } =
+            loaded;
+        notes.iter().for_each(|note| note!("{note}"));
+        warnings.iter().for_each(|warning| warning!("{warning}"));
         if self.json {
             let names = names.iter().map(|(reason, names)| (reason.clone(), names_json(names)));
             let report = json!({
@@ -279,6 +281,7 @@ impl Output {
                 "would_replace": replaced.0,
                 "would_replace_names": names_json(&replaced.1),
                 "settings": settings,
+                "notes": notes,
                 "warnings": warnings,
                 "problems": shortfalls,
             });

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStringExt as _;
 
 use clap::{CommandFactory as _, Parser};
-use kv_transfer::terminal::output_failure;
+use kv_transfer::terminal::{output_failure, take_warning};
 
 use crate::arguments::{Command, parse};
 use crate::editor::Editor;
@@ -52,6 +52,8 @@ pub(crate) fn run(session: &Session) -> Result<u8, CtlError> {
             break;
         }
     }
+    // A person has read them.
+    take_warning();
     Ok(OK)
 }
 

@@ -288,7 +288,7 @@ impl Start {
             set_limit(limit)?;
         }
         loaded
-            .warnings
+            .notes
             .iter()
             .for_each(|warning| tracing::warn!(target: "kvserver::redis_server::load", "{warning}"));
         let expired: u64 = loaded.left_out.values().sum();

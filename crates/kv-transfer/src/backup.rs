@@ -64,7 +64,7 @@ pub(crate) fn receive(
         if bytes == 0 && extent == Extent::Partial {
             Records::new().add(part, |record| {
                 if let Record::Lacked(slots) = record {
-                    say!("kvctl: warning: the file lacks slots {slots}, which no shard serves");
+                    note!("the file lacks slots {slots}, which no shard serves");
                 }
                 Ok(())
             })?;

@@ -31,7 +31,7 @@ pub fn export(
     let keys =
         files::create(path, |file| write(file).map(|written| report.insert(written).keys), |_| Ok(()))?;
     if let Some(report) = report {
-        report.warnings().iter().for_each(|warning| say!("kvctl: warning: {warning}"));
+        report.warnings().iter().for_each(|note| note!("{note}"));
         say!("kvctl: the file is for {}", report.loaders());
     }
     Ok(keys)

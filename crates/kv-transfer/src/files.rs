@@ -49,7 +49,7 @@ pub(crate) fn name(path: &Path) -> Result<String, String> {
 /// # Errors
 /// The settings in the environment are invalid.
 pub fn bucket(location: &Location) -> io::Result<Bucket> {
-    Ok(Bucket::for_command(location, |reason| say!("kvctl: warning: {reason}"))?)
+    Ok(Bucket::for_command(location, |reason| note!("{reason}"))?)
 }
 
 /// Returns the bucket of a URL, and the name of the object in it.

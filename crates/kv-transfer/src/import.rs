@@ -60,14 +60,14 @@ pub fn import_files(clerk: &RuntimeClerk, path: &Path, policy: Policy) -> Result
     let paths = Vec::from_iter(files.iter().map(|(path, _)| path.clone()));
     let lengths_before = lengths(&paths);
     let keys = files::temporary().map_err(|error| named(&error))?;
-    let mut warnings =
+    let mut notes =
         append_only::replay(files, Rules { skips_others: policy.skips_others, ..Rules::default() }, &keys)?;
     if let Some(files) = &found {
-        warnings.extend(crate::candidates::check_directory(path, files, &keys)?);
+        notes.extend(crate::candidates::check_directory(path, files, &keys)?);
     }
     let mut loaded = import(&keys)?.expect("a replay writes no commands");
-    loaded.warnings.extend(warnings);
-    loaded.warnings.extend(is_torn_backup.then(|| named(&TORN_BACKUP)));
+    loaded.notes.extend(notes);
+    loaded.notes.extend(is_torn_backup.then(|| named(&TORN_BACKUP)));
     if lengths(&paths) != lengths_before && !policy.accepts_changes {
         loaded.shortfalls.push(STILL_WRITTEN.to_owned());
     }

@@ -18,6 +18,22 @@ macro_rules! say {
     };
 }
 
+/// Prints a warning, through [`terminal::warn`]. The command then does not exit with 0.
+#[macro_export]
+macro_rules! warning {
+    ($($message:tt)*) => {
+        $crate::terminal::warn(&format!($($message)*))
+    };
+}
+
+/// Prints what a flag has accepted, or what leaves nothing undone.
+#[macro_export]
+macro_rules! note {
+    ($($message:tt)*) => {
+        $crate::say!("kvctl: note: {}", format_args!($($message)*))
+    };
+}
+
 pub mod append_only;
 pub mod backup;
 pub mod candidates;

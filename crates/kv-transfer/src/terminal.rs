@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use kv_process::logging::{escaped, is_control};
@@ -15,6 +16,9 @@ pub const CTRL_C: u8 = 3;
 
 /// Why standard output lacks a part of what was printed.
 static OUTPUT_FAILURE: OnceLock<String> = OnceLock::new();
+
+/// Whether the present command has printed a warning.
+static HAS_WARNED: AtomicBool = AtomicBool::new(false);
 
 /// Prints on standard output. A program may ignore the result if it calls [`output_failure`] before
 /// it ends.
@@ -44,6 +48,17 @@ pub fn output_failure() -> Option<&'static str> {
 pub fn say(message: &str) {
     let line = escaped(without_logins(message).as_bytes(), &['\n']) + "\n";
     let _ = io::stderr().write_all(line.as_bytes());
+}
+
+/// Prints that something is left undone, or needs the operator. [`take_warning`] reports it.
+pub fn warn(message: &str) {
+    HAS_WARNED.store(true, Ordering::Relaxed);
+    say(&format!("kvctl: warning: {message}"));
+}
+
+/// Returns whether there was a warning since the last call.
+pub fn take_warning() -> bool {
+    HAS_WARNED.swap(false, Ordering::Relaxed)
 }
 
 /// Prints the help or an error in the arguments, and returns the exit status.

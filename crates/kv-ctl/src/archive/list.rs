@@ -7,7 +7,7 @@ use kv_archive::history::shown;
 use kv_archive::reader::Reader;
 use kv_process::sorting::SharedSort as _;
 use kv_protocol::slots::ShardId;
-use kv_transfer::say;
+use kv_transfer::warning;
 use serde_json::{Value, json};
 
 use super::{Watcher, mebibytes};
@@ -26,7 +26,7 @@ pub(super) fn run(readers: &[Reader], is_chosen: bool, output: &Output) -> u8 {
         clusters.push(listing.json());
         sections.push([listing.range_lines(), listing.flush_lines()].concat().join("\n"));
         for pair in reader.shards.values().flat_map(|shard| &shard.rivals) {
-            say!("kvctl: warning: {}", branches::explain(*pair));
+            warning!("{}", branches::explain(*pair));
         }
     }
     let text =

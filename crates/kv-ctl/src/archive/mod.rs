@@ -21,7 +21,7 @@ use kv_config::Config;
 use kv_protocol::slots::{FIRST_SHARD, ShardId, Slots};
 use kv_store::keyspace::Dump;
 use kv_transfer::progress::Progress;
-use kv_transfer::{files, moment, say};
+use kv_transfer::{files, moment, say, warning};
 use serde_json::json;
 
 use crate::output::Output;
@@ -89,7 +89,8 @@ impl RestorePoint {
             dump.try_for_each(|part| file.write_all(&part)).map_err(files::of_temporary)?;
             Ok(file)
         };
-        let pieces = restore(&reader, &goal, &mut Watcher::new("warning: ").report(), keep)?;
+        // Damage that the restore gets around leaves nothing undone.
+        let pieces = restore(&reader, &goal, &mut Watcher::new("note: ").report(), keep)?;
         for Piece { shard, revision, time_ms, slots, .. } in &pieces {
             let state = format!("as of {}, revision {revision}", shown(*time_ms));
             match pieces.len() {
@@ -100,7 +101,7 @@ impl RestorePoint {
         }
         let times = || pieces.iter().filter(|piece| !piece.slots.is_empty()).map(|piece| piece.time_ms);
         if times().max().zip(times().min()).is_some_and(|(last, first)| last - first > MAX_SPREAD_MS) {
-            say!("kvctl: warning: the states of the shards are more than a minute apart");
+            warning!("the states of the shards are more than a minute apart");
         }
         Ok(pieces)
     }

@@ -136,10 +136,7 @@ fn find_sentinels(
                 format!("takes no orders: {}. Give its login with --sentinel-login", unended(&cause))
             }
             Err(_) if flags.skip_dead_sentinels => {
-                say!(
-                    "kvctl: warning: the Sentinel {} is skipped, and will not watch {address}",
-                    sentinel.address
-                );
+                note!("the Sentinel {} is skipped, and will not watch {address}", sentinel.address);
                 continue;
             }
             Err(_) => "does not answer. Start it, or use --skip-dead-sentinels".to_owned(),
@@ -165,7 +162,7 @@ fn restore_settings(server: &mut Server, info: &Info, way_back: &WayBack) -> Res
     let password =
         known.into_iter().flatten().filter(|it| way_back.had_password && !it.is_empty()).find(works);
     if way_back.had_password && password.is_none() {
-        say!("kvctl: warning: set the former masterauth at {address}, before it becomes a replica of Redis");
+        warning!("set the former masterauth at {address}, before it becomes a replica of Redis");
     }
     server.set("masterauth", &password.unwrap_or_default())?;
     server.set("masteruser", user)?;
@@ -175,9 +172,7 @@ fn restore_settings(server: &mut Server, info: &Info, way_back: &WayBack) -> Res
         Some(_) => server.save_settings(),
     };
     if let Err(cause) = saved {
-        say!(
-            "kvctl: warning: if {address} starts with replicaof and a login of the cluster, remove them: {cause}"
-        );
+        warning!("if {address} starts with replicaof and a login of the cluster, remove them: {cause}");
     }
     Ok(())
 }

@@ -226,7 +226,8 @@ pub fn take_over(clerk: &Clerk, import: &Import, node: &Node) -> Result<Duration
         let gathered = gather::gather(&origin, &store, &source, &import.live, node)?;
         let plan = plan::decide(&gathered.facts);
         plan.refusal().map_or(Ok(()), Err)?;
-        plan.messages(plan::Outcome::Warning).for_each(|warning| say!("kvctl: warning: {warning}"));
+        plan.messages(plan::Outcome::Note).for_each(|note| note!("{note}"));
+        plan.warn();
         let relays = Relay::resume_all(&source);
         beside_fibers(|scope| {
             origin.begin_watching(scope);

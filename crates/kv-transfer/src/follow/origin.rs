@@ -211,9 +211,7 @@ impl Watched {
         if watched.alias.is_none() {
             let problem = heard.err().or_else(|| views.into_iter().find_map(Result::err));
             let problem = problem.unwrap_or_else(|| "none names it as the master".to_owned());
-            say!(
-                "kvctl: warning: Sentinels watch {address}, but kvctl cannot follow their failover: {problem}"
-            );
+            warning!("Sentinels watch {address}, but kvctl cannot follow their failover: {problem}");
             return None;
         }
         Some(watched)

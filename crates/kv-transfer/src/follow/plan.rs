@@ -116,6 +116,8 @@ pub struct Check {
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     Ok,
+    /// The operator has asked for it, or the take-over leaves nothing undone.
+    Note,
     /// The take-over loses nothing, but the operator has something to do.
     Warning,
     Refused,
@@ -126,6 +128,11 @@ impl Plan {
     pub fn refusal(&self) -> Option<String> {
         let refusals = Vec::from_iter(self.messages(Outcome::Refused));
         (!refusals.is_empty()).then(|| refusals.join(".\n"))
+    }
+
+    /// Prints the warnings, for the take-over and for its dry run.
+    pub fn warn(&self) {
+        self.messages(Outcome::Warning).for_each(|warning| warning!("{warning}"));
     }
 
     pub(super) fn messages(&self, outcome: Outcome) -> impl Iterator<Item = &str> {
@@ -141,6 +148,7 @@ impl fmt::Display for Check {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let outcome = match self.outcome {
             Outcome::Ok => "ok",
+            Outcome::Note => "note",
             Outcome::Warning => "warning",
             Outcome::Refused => "refused",
         };
@@ -194,7 +202,7 @@ pub fn decide(facts: &Facts) -> Plan {
         None => {
             let message =
                 "a restart ends the pause of an old server, which then takes writes. Stop them all for good";
-            plan.add("restart", (Outcome::Warning, message.to_owned()));
+            plan.add("restart", (Outcome::Note, message.to_owned()));
         }
     }
     plan
@@ -272,10 +280,9 @@ fn sentinel(address: &str, state: &SentinelState, skips_dead: bool) -> (Outcome,
                 unended(cause)
             ),
         ),
-        SentinelState::Dead if skips_dead => (
-            Outcome::Warning,
-            "is skipped. Remove the master from its file before it starts again".to_owned(),
-        ),
+        SentinelState::Dead if skips_dead => {
+            (Outcome::Note, "is skipped. Remove the master from its file before it starts again".to_owned())
+        }
         SentinelState::Dead => (
             Outcome::Refused,
             "does not answer, and may promote a second master. Start it, or use --skip-dead-sentinels"
@@ -302,7 +309,7 @@ fn subscribers(Sentinels { found, subscribers, refusal, skips_dead }: &Sentinels
         (None, silent) => {
             let fact = format!("{silent} of the subscribers of __sentinel__:hello send no hello messages");
             match skips_dead {
-                true => (Outcome::Warning, format!("{fact}, and are skipped")),
+                true => (Outcome::Note, format!("{fact}, and are skipped")),
                 false => (
                     Outcome::Refused,
                     format!(
@@ -329,7 +336,7 @@ fn keys(facts: &Facts) -> (Outcome, String) {
             ),
         ),
         (Some(count), None) => (
-            Outcome::Warning,
+            Outcome::Note,
             format!(
                 "only the source has {}. Keep its data, and do not make it a replica",
                 lack(count)
@@ -360,7 +367,7 @@ fn replica(old: &Replica) -> (Outcome, String) {
         (.., Some(databases @ ..DATABASES)) => format!("it has {databases} databases. Give it {DATABASES}"),
         _ if !old.lacking_commands.is_empty() => {
             let lack = "has no TTLs of hash fields. If clients set some, a failback needs --force";
-            return (Outcome::Warning, format!("{address} {lack}"));
+            return (Outcome::Note, format!("{address} {lack}"));
         }
         _ => return (Outcome::Ok, format!("{address} has all that a replica of the cluster needs")),
     };
@@ -373,7 +380,7 @@ fn node(Replica { address, node, node_refusal, is_node_local, .. }: &Replica) ->
             (Outcome::Refused, format!("the old server could not follow {node}: {}", with_advice(cause)))
         }
         None if *is_node_local => {
-            (Outcome::Warning, format!("{address} reaches {node} only if both run on one machine"))
+            (Outcome::Note, format!("{address} reaches {node} only if both run on one machine"))
         }
         None => (Outcome::Ok, format!("{address} will follow {node}")),
     }

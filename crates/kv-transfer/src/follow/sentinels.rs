@@ -195,10 +195,9 @@ impl Sentinel {
         for (option, value) in login.chain(options.iter().map(|(option, value)| (option.as_str(), value))) {
             match self.visit(|server| server.run(&["SENTINEL", "SET", name, option, value])) {
                 // Sentinel takes scripts only from its file, unless that allows more.
-                Err(_) if option.ends_with("-script") => say!(
-                    "kvctl: warning: add `sentinel {option} {name} {value}` to the file of {}",
-                    self.address
-                ),
+                Err(_) if option.ends_with("-script") => {
+                    warning!("add `sentinel {option} {name} {value}` to the file of {}", self.address)
+                }
                 result => result?,
             }
         }

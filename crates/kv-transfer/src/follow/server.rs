@@ -70,7 +70,7 @@ impl Server {
 
     pub(super) fn unpause(&mut self) {
         if let Err(problem) = self.run(&["CLIENT", "UNPAUSE"]) {
-            say!("kvctl: warning: {problem}. Its writers may still be paused");
+            warning!("{problem}. Its writers may still be paused");
         }
     }
 

@@ -96,7 +96,7 @@ impl TakeOver<'_> {
                 if old.facts.replica.as_ref().is_some_and(|replica| replica.can_save)
                     && let Err(problem) = old.masters[0].save_settings()
                 {
-                    say!("kvctl: warning: {}", unsaved(&way_back.address, &problem));
+                    warning!("{}", unsaved(&way_back.address, &problem));
                 }
                 pause
             }
@@ -167,7 +167,7 @@ impl TakeOver<'_> {
         for (sentinel, monitoring) in &old.sentinels {
             if let Err(problem) = sentinel.set_quorum(monitoring.quorum) {
                 let (name, quorum) = (&monitoring.name, monitoring.quorum);
-                say!("kvctl: warning: {}. Run SENTINEL SET {name} quorum {quorum} there", unended(&problem));
+                warning!("{}. Run SENTINEL SET {name} quorum {quorum} there", unended(&problem));
             }
         }
         // Without a take-over, a record that stays has no effect.

@@ -188,10 +188,15 @@ impl Preflight {
     }
 
     /// Notes, once, what the operator has asked for, and may not expect.
-    pub(crate) fn warn(&mut self, warning: String) {
-        if !self.loaded.warnings.contains(&warning) {
-            self.loaded.warnings.push(warning);
+    pub(crate) fn note(&mut self, note: String) {
+        if !self.loaded.notes.contains(&note) {
+            self.loaded.notes.push(note);
         }
+    }
+
+    /// Records what the load leaves undone.
+    pub(crate) fn warn(&mut self, warning: String) {
+        self.loaded.warnings.push(warning);
     }
 
     /// Notes, once, why the source lacks keys. Only `--partial` accepts that.
@@ -214,7 +219,7 @@ impl Preflight {
                 format!("nothing is written, because {lacks}. --partial takes the keys that it has").into()
             );
         }
-        loaded.warnings.extend(lacks);
+        loaded.notes.extend(lacks);
         if !policy.skips_others && !loaded.left_out.is_empty() {
             let others = loaded.left_out.iter().map(|(reason, count)| counted(*count, reason));
             let keys = others.collect::<Vec<_>>().join(", ");
@@ -222,13 +227,20 @@ impl Preflight {
         }
         let keeps_present_keys = self.keeps_present_keys && !policy.flags.evict;
         let present = |used: Option<u64>| used.filter(|_| keeps_present_keys).unwrap_or(0);
-        for (shard, counts) in &shards {
+        let of_shards = shards.iter().map(|(shard, counts)| {
             let whose = format!(" of shard {}", shard.id);
             check_memory(&whose, counts, present(shard.used_memory), shard.max_memory.unwrap_or(0))
-                .map_err(LoadError::OutOfMemory)?;
+        });
+        for checked in
+            of_shards.chain([check_memory("", &counts, present(used_memory), capacity.memory_bytes)])
+        {
+            match checked.map_err(LoadError::OutOfMemory)? {
+                // The load fails if the keys do not fit, and a dry run cannot find that out.
+                Some(doubt) if policy.is_dry && !policy.flags.evict => loaded.warnings.push(doubt),
+                Some(doubt) => note!("{doubt}"),
+                None => {}
+            }
         }
-        check_memory("", &counts, present(used_memory), capacity.memory_bytes)
-            .map_err(LoadError::OutOfMemory)?;
         let mut tally = Tally::new(loaded, policy.flags.left_out.as_deref())?;
         let replace = (!policy.flags.keep_existing).then_some("REPLACE");
         let command = ["FUNCTION", "LOAD"].into_iter().chain(replace).map(Bytes::from);
@@ -261,7 +273,7 @@ fn load_library(clerk: &Clerk, load: Call, loaded: &mut Loaded) -> Result<(), St
         Err(ClerkError::Invalid { message })
             if message.starts_with("ERR Library ") && message.ends_with(" already exists") =>
         {
-            loaded.warnings.push(format!("{library} is left out: the cluster has one of that name"));
+            loaded.notes.push(format!("{library} is left out: the cluster has one of that name"));
             Ok(())
         }
         Err(error @ ClerkError::Invalid { .. }) => {
@@ -273,11 +285,16 @@ fn load_library(clerk: &Clerk, load: Call, loaded: &mut Loaded) -> Result<(), St
     }
 }
 
-/// Refuses keys that cannot fit into a `max_memory` of `most`, and warns if they may not. What the
-/// indices take depends on the prefixes that the keys share.
-fn check_memory(whose: &str, counts: &DatabaseCounts, present: u64, most: u64) -> Result<(), String> {
+/// Refuses keys that cannot fit into a `max_memory` of `most`, and returns a doubt if they may not.
+/// What the indices take depends on the prefixes that the keys share.
+fn check_memory(
+    whose: &str,
+    counts: &DatabaseCounts,
+    present: u64,
+    most: u64,
+) -> Result<Option<String>, String> {
     if most == 0 || counts.memory_bytes() == 0 || present + counts.memory_bytes() <= most {
-        return Ok(());
+        return Ok(None);
     }
     if present > 0 {
         return Err(format!(
@@ -292,8 +309,7 @@ fn check_memory(whose: &str, counts: &DatabaseCounts, present: u64, most: u64) -
     if counts.record_bytes > most {
         return Err(format!("nothing is written: {problem}"));
     }
-    say!("kvctl: warning: {problem}. Raise it, or the last keys may not fit");
-    Ok(())
+    Ok(Some(format!("{problem}. Raise it, or the last keys may not fit")))
 }
 
 /// Returns why the cluster cannot hold a key, if it cannot.

@@ -26,7 +26,9 @@ pub struct Loaded {
     pub trimmed: (u64, Vec<(u64, Bytes)>),
     /// The settings of `CONFIG SET` that were written, with their values.
     pub settings: BTreeMap<&'static str, String>,
-    /// What the operator has accepted, and should know.
+    /// What the operator has accepted, or what leaves nothing undone.
+    pub notes: Vec<String>,
+    /// What is left undone, or may be.
     pub warnings: Vec<String>,
     /// Why the cluster has less than was asked for, each with the next step.
     pub shortfalls: Vec<String>,

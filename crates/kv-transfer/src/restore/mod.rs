@@ -48,7 +48,7 @@ pub struct Job {
     #[command(flatten)]
     pub selection: Selection,
     /// Also into a cluster that has keys. Those of the same name are replaced, and settings that
-    /// could harm the cluster are left out
+    /// could harm the cluster are left out with a warning
     #[arg(long)]
     pub force: bool,
     /// Restore the ACL users as well, in place of those of the cluster
@@ -129,12 +129,12 @@ impl Job {
                 }
             })?;
         }
-        if !self.flags.keep_existing && !self.dry_run {
+        if !self.flags.keep_existing {
             loaded.miss_different_keys(DIFFERENT_KEYS);
         }
         let has_expired = loaded.skipped(Skip::Expired) > 0 || loaded.trimmed.0 > 0;
         if has_expired && sources.iter().all(|source| source.paused_ms.is_none()) {
-            loaded.warnings.push(EXPIRED_KEYS.to_owned());
+            loaded.notes.push(EXPIRED_KEYS.to_owned());
         }
         Ok(loaded)
     }

@@ -82,7 +82,7 @@ fn copy_servers(
         for warning in watch.info().warnings().map_err(|problem| format!("{address} {problem}"))? {
             match warning {
                 ONE_SHARD if layout.is_some() => {}
-                ONE_SHARD if only_source => preflight.warn(warning.to_owned()),
+                ONE_SHARD if only_source => preflight.note(warning.to_owned()),
                 ONE_SHARD => return Err(format!("{address} {UNKNOWN_MASTERS}")),
                 _ => preflight.lack(warning.to_owned()),
             }
@@ -106,12 +106,12 @@ fn copy_servers(
     for (watch, digests) in watches.iter_mut().zip(digests) {
         match confirm(watch, value_bytes, digests) {
             Ok(()) => {}
-            Err(change) if policy.accepts_changes => loaded.warnings.push(change),
+            Err(change) if policy.accepts_changes => loaded.notes.push(change),
             Err(change) => loaded.shortfalls.push(format!("{change}. {BEFORE_RETRY}")),
         }
     }
     if layout.is_some() && Layout::ask(address).ok().flatten() != layout {
-        let problems = if policy.flags.partial { &mut loaded.warnings } else { &mut loaded.shortfalls };
+        let problems = if policy.flags.partial { &mut loaded.notes } else { &mut loaded.shortfalls };
         problems.push(SLOTS_HAVE_MOVED.to_owned());
     }
     Ok(loaded)
@@ -195,7 +195,7 @@ fn read_libraries(
             if !skips_others {
                 return Err(format!("{problem}; --skip-others leaves them out"));
             }
-            preflight.warn(format!("functions are left out, because {problem}"));
+            preflight.note(format!("functions are left out, because {problem}"));
             Vec::new()
         }
         list => typed(list)?,

@@ -102,7 +102,7 @@ fn no_sentinel_is_left_unhandled() {
     assert_check(Outcome::Refused, "+pubsub|numsub", |facts| {
         facts.sentinels.refusal = Some("NOPERM".to_owned())
     });
-    for (skips_dead, outcome) in [(false, Outcome::Refused), (true, Outcome::Warning)] {
+    for (skips_dead, outcome) in [(false, Outcome::Refused), (true, Outcome::Note)] {
         assert_check(outcome, "dead:1", |facts| {
             facts.sentinels.found.push(("dead:1".to_owned(), SentinelState::Dead));
             facts.sentinels.skips_dead = skips_dead;
@@ -128,11 +128,11 @@ fn a_server_that_cannot_be_a_replica_is_refused_unless_it_stays_paused() {
     assert_check(Outcome::Refused, "cannot pause only writes", |facts| {
         facts.paused[0].version = Some((6, 0))
     });
-    assert_check(Outcome::Warning, "TTLs of hash fields", |facts| {
+    assert_check(Outcome::Note, "TTLs of hash fields", |facts| {
         old(facts).lacking_commands = vec![FIELD_TTL_COMMAND]
     });
     assert_check(Outcome::Warning, "second master", |facts| old(facts).can_save = false);
-    assert_check(Outcome::Warning, "a restart ends the pause", |facts| {
+    assert_check(Outcome::Note, "a restart ends the pause", |facts| {
         facts.paused[0].version = Some((6, 2));
         facts.replica = None;
     });
@@ -144,5 +144,5 @@ fn a_server_with_the_only_copy_of_a_key_does_not_become_a_replica() {
     assert_check(Outcome::Warning, "Only --pause keeps", |facts| facts.left_out = None);
     let paused = decide(&Facts { left_out: Some(2), replica: None, ..ready() });
     assert_eq!(paused.refusal(), None);
-    assert!(paused.messages(Outcome::Warning).any(|it| it.starts_with("only the source has 2 keys")));
+    assert!(paused.messages(Outcome::Note).any(|it| it.starts_with("only the source has 2 keys")));
 }
