@@ -18,6 +18,8 @@ mod modes;
 
 mod nodes;
 
+mod paths;
+
 mod ports;
 
 mod credentials;
@@ -54,6 +56,8 @@ use std::path::{Path, PathBuf};
 use fiber_rpc::tls::Plaintext;
 use kv_process::logging;
 use kv_protocol::text;
+
+use paths::RelativePath;
 
 pub use access::is_same_machine;
 pub use modes::{LeaseUse, LogFormat, SyncMode, TlsClients};
@@ -187,6 +191,14 @@ pub struct Config {
     pub settings: Settings,
 }
 
+/// What reading a configuration has found beside its values.
+struct Findings {
+    /// The variables that name no key.
+    ignored: Vec<String>,
+    remarks: Vec<String>,
+    relative_paths: Vec<RelativePath>,
+}
+
 impl Config {
     /// Reads `file`, then puts `environment` and `flags` above it. Also gives the names of
     /// environment variables that begin with the prefix and resemble no key: not errors, because
@@ -207,7 +219,8 @@ impl Config {
     /// ignored.
     ///
     /// # Errors
-    /// The first thing that is wrong.
+    /// The first thing that is wrong. A relative path is wrong if it could also mean an existing
+    /// one in the working directory.
     pub fn load_with_remarks(
         file: &Path,
         environment: impl IntoIterator<Item = (String, String)>,
@@ -226,7 +239,9 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Config, Vec<String>), ConfigError> {
-        let (config, ignored, mut remarks) = Config::assemble(file, text, environment, flags)?;
+        let (config, Findings { ignored, mut remarks, relative_paths }) =
+            Config::assemble(file, text, environment, flags)?;
+        relative_paths.iter().try_for_each(RelativePath::check)?;
         let remark = |name: String| {
             let advice = redis::advice(&name[ENVIRONMENT_PREFIX.len()..]).map(|advice| format!(". {advice}"));
             format!("environment variable {name} names no key and is ignored{}", advice.unwrap_or_default())
@@ -245,17 +260,16 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Config, Vec<String>), ConfigError> {
-        let (config, ignored, _) = Config::assemble(file, text, environment, flags)?;
-        Ok((config, ignored))
+        let (config, findings) = Config::assemble(file, text, environment, flags)?;
+        Ok((config, findings.ignored))
     }
 
-    /// The configuration, the variables that name no key, and remarks on the file.
     fn assemble(
         file: &Path,
         text: &str,
         environment: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<(Config, Vec<String>, Vec<String>), ConfigError> {
+    ) -> Result<(Config, Findings), ConfigError> {
         let (mut assignments, mut remarks) = file::parse(file, text)?;
         let mut ignored = Vec::new();
         for (name, value) in environment {
@@ -317,6 +331,7 @@ impl Config {
                 return Err(ConfigError::Value { origin: origin.clone(), key: key.clone(), problem });
             }
         }
+        let relative_paths = paths::anchor(&mut settings, file, &assignments);
         if let Err((key, problem)) = settings.check() {
             let origin = assignments.get(key).map(|(_, origin)| origin.clone());
             let origin = origin.unwrap_or_else(|| Origin::Nowhere(file.to_owned()));
@@ -381,7 +396,7 @@ impl Config {
             });
         }
         settings.advertised = advertised;
-        Ok((Config { nodes, settings }, ignored, remarks))
+        Ok((Config { nodes, settings }, Findings { ignored, remarks, relative_paths }))
     }
 }
 

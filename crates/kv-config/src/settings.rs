@@ -9,7 +9,7 @@ use std::time::Duration;
 use fiber_rpc::tls::{ClientAuth, Plaintext};
 use kv_process::logging;
 use kv_protocol::command::Limits;
-use kv_protocol::command::program::MAX_COMMAND_KEYS;
+use kv_protocol::command::program::{DATABASES, MAX_COMMAND_KEYS};
 use kv_protocol::command::write::MAX_KEY_BYTES;
 use kv_protocol::password::Password;
 use kv_protocol::secret::{self, ClusterSecret};
@@ -20,6 +20,7 @@ use kv_values::rdb::Target;
 use crate::endpoint::Endpoint;
 use crate::modes::{LeaseUse, LogFormat, SyncMode, TlsClients};
 use crate::nodes::Advertised;
+use crate::paths::as_path;
 use crate::redis_values::{BindAddresses, FileMode, SavePoints};
 use crate::share::Share;
 use crate::shown::Shown as _;
@@ -71,6 +72,10 @@ macro_rules! settings {
             pub names_protected_mode: bool,
             /// Whether `max_memory` was left out, and follows the memory limit of the container.
             pub derives_max_memory: bool,
+            /// The number of databases that clients can use. Only `redis-server` has fewer than 16.
+            pub databases: u8,
+            /// Whether the node's data ends with its process, as a Redis without persistence.
+            pub is_transient: bool,
         }
 
         /// All keys but those of nodes, in the order of the reference.
@@ -87,6 +92,8 @@ macro_rules! settings {
                     witnesses: BTreeSet::new(),
                     names_protected_mode: false,
                     derives_max_memory: false,
+                    databases: DATABASES,
+                    is_transient: false,
                 }
             }
         }
@@ -100,6 +107,11 @@ macro_rules! settings {
             /// The values of [`KEYS`], as [`Settings::lines`] has them.
             pub(crate) fn shown_values(&self) -> Vec<String> {
                 vec![$( self.$field.shown($unit), )*]
+            }
+
+            /// Returns the keys that name a file or a directory, with their values.
+            pub(crate) fn paths(&mut self) -> Vec<(&'static str, &mut PathBuf)> {
+                [$( as_path(&mut self.$field).map(|path| (stringify!($field), path)), )*].into_iter().flatten().collect()
             }
 
             /// Sets one key; nothing if there is no such key.
@@ -118,7 +130,7 @@ macro_rules! settings {
 // `Key::equal_in`.
 settings! {
     data: PathBuf = "data", "directory", path,
-        "Where nodes keep their logs and snapshots, each in its own data directory node-ID, which is created if it is missing. Relative to the working directory. The flag --data sets it as well.";
+        "Where nodes keep their logs and snapshots, each in its own data directory node-ID, which is created if it is missing. A relative path in the configuration file, and the default, start at the directory of that file. The flag --data sets it as well.";
     cluster: String = "moon", "text", text,
         "The name of the cluster. Equal on all nodes of a shard: messages of nodes with another name are refused. Give each cluster its own if their addresses may ever get mixed up.", equal in Shard;
     sync: SyncMode = "full", "full or none", choice,
@@ -128,7 +140,7 @@ settings! {
     rpc_plaintext: Plaintext = "loopback", "loopback or anywhere", choice,
         "Where the peer port may listen without TLS. An address other than loopback needs rpc_plaintext=anywhere.";
     tls_cert: Option<PathBuf> = "", "file, none without TLS", file,
-        "The certificate chain of this node, in PEM form. Relative to the working directory, as all files. With it all listeners of the node accept TLS only. Needs tls_key and tls_ca. Nodes use it as a server and as a client certificate. The nodes of a cluster change to TLS together. Renewed files are used within a minute, without a restart.";
+        "The certificate chain of this node, in PEM form. With it all listeners of the node accept TLS only. Needs tls_key and tls_ca. Nodes use it as a server and as a client certificate. The nodes of a cluster change to TLS together. Renewed files are used within a minute, without a restart.";
     tls_key: Option<PathBuf> = "", "file", file,
         "The private key of tls_cert, in PEM form.";
     tls_ca: Option<PathBuf> = "", "file", file,

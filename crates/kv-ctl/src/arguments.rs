@@ -490,10 +490,11 @@ impl Cluster {
         // The environment is for the nodes.
         let load = |file: &PathBuf| {
             let (mut config, _) = Config::load(file, [], [])?;
-            // The file that `kvserver cluster` writes into a data directory does not name it.
-            let beside = Settings { data: file.with_file_name(""), ..config.settings.clone() };
-            if beside.machine_secret_file().exists() {
-                config.settings = beside;
+            // With `--data`, the nodes have the secret of the machine where the file does not say.
+            let places = [file.with_file_name(""), config.settings.data.clone(), Settings::default().data];
+            let mut places = places.into_iter().map(|data| Settings { data, ..config.settings.clone() });
+            if let Some(settings) = places.find(|settings| settings.machine_secret_file().exists()) {
+                config.settings = settings;
             }
             Ok::<_, ConfigError>(config)
         };

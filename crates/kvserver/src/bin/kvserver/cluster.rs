@@ -140,10 +140,12 @@ fn with_conf_file(settings: &SettingArguments, count: Option<usize>) -> Result<S
     let path = config.settings.data.join("cluster.conf");
     if !path.exists() {
         std::fs::create_dir_all(&config.settings.data)
-            .and_then(|()| std::fs::write(&path, text))
+            .and_then(|()| std::fs::write(&path, text + "data=.\n"))
             .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
     }
-    Ok(SettingArguments { file: Some(path), ..settings.clone() })
+    let mut set = settings.set.clone();
+    set.retain(|(key, _)| !key.eq_ignore_ascii_case("data"));
+    Ok(SettingArguments { file: Some(path), data: Some(config.settings.data), set })
 }
 
 /// Gives each node its share of the cores and of the container's memory, unless these are set. More

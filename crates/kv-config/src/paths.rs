@@ -1,0 +1,105 @@
+//! Where relative paths start. Those of a configuration file, and the defaults, start at the
+//! directory of that file, so the file means the same store in every working directory. Those of
+//! flags and variables start at the working directory, as in any program.
+
+use std::any::Any;
+use std::path::{Path, PathBuf};
+
+use crate::{Assignments, ConfigError, Origin, Settings};
+
+/// A file in one of these is a pipe or the standard input, and has no directory.
+const DESCRIPTOR_DIRECTORIES: [&str; 3] = ["/dev", "/dev/fd", "/proc/self/fd"];
+
+/// A path that starts at the directory of the configuration file.
+pub(crate) struct RelativePath {
+    key: &'static str,
+    origin: Origin,
+    written: PathBuf,
+    anchored: PathBuf,
+}
+
+impl RelativePath {
+    /// Refuses the path if the working directory has another one of that name. A node may have its
+    /// data, its archive or its password there, and must not start without them.
+    pub(crate) fn check(&self) -> Result<(), ConfigError> {
+        let RelativePath { key, origin, written, anchored } = self;
+        let Ok(here) = written.canonicalize() else { return Ok(()) };
+        let is_same = anchored.canonicalize().is_ok_and(|there| there == here);
+        if is_same || (*key == "data" && !has_nodes(&here)) {
+            return Ok(());
+        }
+        let problem = format!(
+            "{} starts at the directory of the configuration file, and so means {}. But the working directory has \
+             {here}. Give an absolute path, such as {key}={here}",
+            written.display(),
+            anchored.display(),
+            here = here.display(),
+        );
+        Err(ConfigError::Value { origin: origin.clone(), key: (*key).to_owned(), problem })
+    }
+}
+
+/// Makes the relative paths of `file` start at its directory, and returns them.
+pub(crate) fn anchor(settings: &mut Settings, file: &Path, assignments: &Assignments) -> Vec<RelativePath> {
+    let is_directory =
+        |parent: &&Path| !DESCRIPTOR_DIRECTORIES.iter().any(|other| *parent == Path::new(other));
+    let Some(directory) = file.parent().filter(is_directory) else { return Vec::new() };
+    let mut relative = Vec::new();
+    for (key, path) in settings.paths() {
+        let origin =
+            assignments.get(key).map_or_else(|| Origin::Nowhere(file.to_owned()), |(_, it)| it.clone());
+        let is_of_file = matches!(origin, Origin::File { .. } | Origin::Nowhere(_));
+        let is_url = path.to_string_lossy().contains("://");
+        if is_of_file && path.is_relative() && !is_url {
+            let anchored = directory.join(&path);
+            let written = std::mem::replace(path, anchored.clone());
+            relative.push(RelativePath { key, origin, written, anchored });
+        }
+    }
+    relative
+}
+
+/// Returns the value of a key if it is a path.
+pub(crate) fn as_path(value: &mut dyn Any) -> Option<&mut PathBuf> {
+    match value.is::<PathBuf>() {
+        true => value.downcast_mut(),
+        false => value.downcast_mut::<Option<PathBuf>>()?.as_mut(),
+    }
+}
+
+/// Whether a directory has the data directory of a node. It may have one if it cannot be read.
+fn has_nodes(directory: &Path) -> bool {
+    let Ok(entries) = directory.read_dir() else { return directory.is_dir() };
+    entries.flatten().any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"node-"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Config;
+
+    fn settings(file: &str, lines: &str, flags: &[(&str, &str)]) -> Settings {
+        let text = format!("node0ip=127.0.0.1\nnode0port=1000\n{lines}");
+        let flags = flags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+        Config::parse(Path::new(file), &text, [], flags).unwrap().0.settings
+    }
+
+    #[test]
+    fn relative_paths_of_a_file_start_at_its_directory() {
+        let lines = "password_file=pw\nlog_file=/var/log/kv\narchive=s3://bucket/kv\nbackup_dir=../backups";
+        let own = settings("/etc/kv/kv.conf", lines, &[]);
+        assert_eq!(own.data, Path::new("/etc/kv/data"));
+        assert_eq!(
+            [own.password_file, own.log_file, own.archive, own.backup_dir].map(Option::unwrap),
+            ["/etc/kv/pw", "/var/log/kv", "s3://bucket/kv", "/etc/kv/../backups"].map(PathBuf::from)
+        );
+    }
+
+    #[test]
+    fn paths_of_flags_and_of_a_pipe_start_at_the_working_directory() {
+        assert_eq!(settings("/etc/kv.conf", "data=a", &[("data", "b")]).data, Path::new("b"));
+        for file in ["/dev/stdin", "/dev/fd/63", "kv.conf"] {
+            assert_eq!(settings(file, "data=a", &[]).data, Path::new("a"), "{file}");
+        }
+    }
+}
