@@ -51,6 +51,12 @@ impl MemberChanges {
 
     /// Makes a change on the leader, wherever that is.
     pub fn change_member(&self, request: &ChangeMemberRequest, deadline: Instant) -> Result<(), Status> {
+        if self.config.settings.is_transient {
+            return Err(Status::application(
+                "this node has no persistence, so it would forget its votes and its members: run SAVE, and \
+                 restart it with save points",
+            ));
+        }
         let forward = |channel: Counted| {
             let request = ChangeMemberRequest { no_forward: true, ..request.clone() };
             KvMembersClient::new(channel).change(&request, deadline).map(drop)

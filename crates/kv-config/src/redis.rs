@@ -106,7 +106,7 @@ const ROWS: &[(&str, Action, &str)] = &[
     ("commandlog-execution-slower-than commandlog-slow-execution-max-len", Translate,
         "Use `slowlog_log_slower_than=MICROSECONDS` and `slowlog_max_len=NUMBER`."),
     ("commandlog-*", Ignore, "Set `slowlog-log-slower-than` and `slowlog-max-len`: there is only the slow log."),
-    ("databases", Translate, "Remove it: there are always 16 databases."),
+    ("databases", Translate, "Remove it: `kvserver` always has 16 databases."),
     ("daemonize pidfile supervised", Translate, "Remove it: a node runs in the foreground, and notifies systemd when it is ready."),
     ("loadmodule", Refuse, "Remove it if no client uses the module, and otherwise keep those keys in a Redis: Moon has no modules."),
     ("rename-command", Translate, "Use `rename_commands=COMMAND NEW_NAME`, or deny commands with `ACL SETUSER`."),

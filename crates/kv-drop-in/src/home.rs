@@ -41,6 +41,8 @@ pub struct Home {
     /// What the log is to say about the choice.
     pub warnings: Vec<String>,
     is_running: bool,
+    /// Whether an earlier start has left a log.
+    has_log: bool,
     /// Holds the lock of DIR.
     lock: File,
 }
@@ -49,7 +51,8 @@ impl Home {
     /// Finds the home of an instance in the directory of Redis, or chooses a new one.
     ///
     /// # Errors
-    /// Another instance has a file that this one needs, or the directory cannot be read.
+    /// Another instance has a file that this one needs, an instance without persistence finds a
+    /// log, or the directory cannot be read.
     pub fn find(top: &Path, mut instance: Instance) -> Result<Home, String> {
         let failed = |error: io::Error| format!("cannot find the instances in {}: {error}", top.display());
         let lock = File::open(top).map_err(failed)?;
@@ -90,7 +93,25 @@ impl Home {
         let taken_append_only =
             others().filter_map(|(other, _)| other.instance.append_only.clone()).collect();
         let is_running = own.is_some_and(|own| known[own].is_running);
-        Ok(Home { path, instance, taken_append_only, warnings, is_running, lock })
+        let node = node_of(&path);
+        let has_log = raft_core::replica::has_data(&Volume::REAL, &node).map_err(failed)?;
+        if has_log && !instance.is_persistent() {
+            return Err(format!(
+                "without save points and appendonly, the node keeps no keys on disk, but {} has those of an earlier \
+                 start. To keep them, add save points such as --save 3600 1. Otherwise remove that directory",
+                node.display()
+            ));
+        }
+        Ok(Home { path, instance, taken_append_only, warnings, is_running, has_log, lock })
+    }
+
+    /// Returns the ledger of the node. It describes a log, so it is empty without one.
+    ///
+    /// # Errors
+    /// The ledger cannot be read.
+    pub fn ledger(&self) -> Result<Ledger, String> {
+        let ledger = if self.has_log { Ledger::read(&node_of(&self.path)) } else { Ok(None) };
+        ledger.map(Option::unwrap_or_default).map_err(|error| error.to_string())
     }
 
     /// Records the instance, and lets the next start go on. The instance counts as running while
@@ -105,6 +126,9 @@ impl Home {
         let node = node_of(&self.path);
         let record = || {
             durable::create_directory(&node, 0o700)?;
+            if !self.has_log {
+                Ledger::remove(&node)?;
+            }
             if read(&node.join(RECORD_NAME))? != Some(self.instance.text()) {
                 replace(&node.join(RECORD_NAME), self.instance.text())?;
             }

@@ -94,7 +94,7 @@ impl Instance {
     }
 
     /// Whether Redis would keep its keys across a restart.
-    fn is_persistent(&self) -> bool {
+    pub(crate) fn is_persistent(&self) -> bool {
         self.has_save_points || self.append_only.is_some()
     }
 

@@ -82,6 +82,7 @@ impl Start {
             self.record(&ledger)?;
             self.import(node, keys).map_err(|problem| format!("{}: {problem}", self.name(source)))?;
         }
+        self.check_databases(node)?;
         offload(|| self.found.check_unchanged())?;
         // Redis may start as soon as the port is closed, so no file changes after the last save.
         let last_save = lifecycle.last_save.lock();
@@ -101,6 +102,17 @@ impl Start {
         tracing::info!(target: "kvserver::redis_server::load", "Ready to accept connections");
         process::report_ready();
         Ok(())
+    }
+
+    /// Refuses keys in a database that no client could select.
+    fn check_databases(&self, node: &NodeApi) -> Result<(), String> {
+        let count = usize::from(self.config.settings.databases);
+        match node.databases().iter().rposition(|counts| counts.keys > 0) {
+            Some(last) if last >= count => {
+                Err(format!("database {last} has keys, but databases is {count}: raise it to {}", last + 1))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the files that a step imports, or the message of its refusal.

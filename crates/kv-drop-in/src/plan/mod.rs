@@ -14,6 +14,7 @@ use kv_config::{self, Config, ENVIRONMENT_PREFIX, Origin, Password, quote};
 use kv_listeners::resp::memory;
 use kv_node::storage::directory;
 use kv_process::sorting::SharedSort as _;
+use kv_protocol::command::program::DATABASES;
 use kv_protocol::text;
 use kv_store::acl::{DefaultChannels, Directory, record};
 use kv_store::redis::renames::Renames;
@@ -114,13 +115,12 @@ pub struct Plan {
     /// The settings that are kept with the data.
     pub(crate) settings: BTreeMap<&'static str, i64>,
     ignored: BTreeSet<String>,
-    disables_append_only: bool,
 }
 
 /// What the first lines of the log say.
 pub struct Notes {
     pub ignored: Vec<String>,
-    pub disables_append_only: bool,
+    pub is_transient: bool,
 }
 
 impl Plan {
@@ -134,7 +134,7 @@ impl Plan {
             origins: BTreeMap::new(),
             port: REDIS_PORT,
             tls: Tls::default(),
-            databases: 0,
+            databases: DATABASES.into(),
             renames: Renames::default(),
             rename_pairs: String::new(),
             refuses_torn_tail: false,
@@ -155,7 +155,6 @@ impl Plan {
             users: BTreeMap::new(),
             settings: BTreeMap::new(),
             ignored: BTreeSet::new(),
-            disables_append_only: false,
         };
         plan.set("node0ip", "127.0.0.1");
         plan.set("hello_server", "redis");
@@ -358,18 +357,21 @@ impl Plan {
     /// A value does not fit its key. The error names the directive.
     pub fn config(&self) -> Result<Config, String> {
         let parsed = Config::parse(Path::new("kvserver.conf"), &self.conf(), [], []);
-        parsed.map(|(config, _)| config).map_err(|error| match error {
+        let (mut config, _) = parsed.map_err(|error| match error {
             kv_config::ConfigError::Value { key, problem, .. } => {
                 format!("{}: {problem}", self.origins.get(&key).unwrap_or(&key))
             }
             other => other.to_string(),
-        })
+        })?;
+        config.settings.databases = self.databases.min(DATABASES.into()) as u8;
+        config.settings.is_transient = !self.instance().is_persistent();
+        Ok(config)
     }
 
     pub fn notes(&self) -> Notes {
         Notes {
             ignored: self.ignored.iter().cloned().collect(),
-            disables_append_only: self.disables_append_only,
+            is_transient: !self.instance().is_persistent(),
         }
     }
 
@@ -447,10 +449,7 @@ impl Plan {
             "dbfilename" => self.rdb_name = file_name(value)?,
             "appenddirname" => self.append_only_names[0] = file_name(value)?,
             "appendfilename" => self.append_only_names[1] = file_name(value)?,
-            "appendonly" => {
-                self.is_append_only = yes_or_no(value)?;
-                self.disables_append_only = !self.is_append_only;
-            }
+            "appendonly" => self.is_append_only = yes_or_no(value)?,
             "save" if matches!(value.trim(), "" | "\"\"" | "''") => self.save_points = Some(String::new()),
             "save" => {
                 let points: kv_config::redis_values::SavePoints = value.parse()?;

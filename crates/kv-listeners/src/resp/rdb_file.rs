@@ -23,6 +23,7 @@ use std::io::{self, BufWriter, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Spin;
@@ -90,7 +91,8 @@ pub(crate) struct SaveStatus {
 pub enum Saving {
     /// `SHUTDOWN SAVE`
     Always,
-    /// With save points or `appendonly yes`, or if the file exists: Redis would load its old keys.
+    /// With save points or `appendonly yes`, or if a persistent node has the file: Redis would load
+    /// its old keys.
     IfUsed,
     /// `SHUTDOWN NOSAVE`
     Never,
@@ -161,6 +163,24 @@ impl RdbFile {
         (!is_taken).then(|| Save(Arc::clone(self)))
     }
 
+    /// Waits for the save that is in progress. `None` after the last one.
+    fn begin(self: &Arc<Self>) -> Option<Save> {
+        loop {
+            match self.try_begin() {
+                None if !self.status().is_final => time::sleep(POLL),
+                save => return save,
+            }
+        }
+    }
+
+    /// Replaces the file after `FLUSHALL` if there are save points, as Redis does. The log and
+    /// `INFO` report a failure.
+    pub(crate) fn save_after_flush(self: &Arc<Self>) {
+        if self.save_points.lock(|points| !points.is_empty()) {
+            drop(self.begin().map(Save::run));
+        }
+    }
+
     /// Whether the node runs as `redis-server` without other members. Only such a node holds the
     /// writes for its last save: a cluster goes on.
     pub fn is_alone(&self) -> bool {
@@ -178,12 +198,7 @@ impl RdbFile {
         if let Some(result) = &*last_save {
             return result.clone();
         }
-        let save = loop {
-            match self.try_begin() {
-                Some(save) => break save,
-                None => time::sleep(POLL),
-            }
-        };
+        let save = self.begin().expect("only the last save is final, and it sets `last_save`");
         let is_alone = self.is_alone();
         let result = self.write_files(&save, saving, is_alone);
         if let Err(problem) = &result
@@ -204,15 +219,9 @@ impl RdbFile {
         let append_only = append_only.filter(|_| self.lifecycle.is_redis_server).map(AppendOnly::at);
         let is_used = append_only.is_some()
             || self.save_points.lock(|points| !points.is_empty())
-            || offload(|| self.path.exists());
+            || (!self.config.settings.is_transient && offload(|| self.path.exists()));
         let writes_rdb = saving == Saving::Always || (saving == Saving::IfUsed && is_used);
         if !writes_rdb && append_only.is_none() {
-            if saving == Saving::IfUsed && self.lifecycle.is_redis_server {
-                tracing::info!(
-                    target: "kvserver::rdb_file",
-                    "no save points: Redis would start without keys, unless SHUTDOWN SAVE stops the node"
-                );
-            }
             return Ok(());
         } else if self.lifecycle.is_loading() {
             return match ledger.is_none_or(|ledger| ledger.is_importing || ledger.is_stopped) {
@@ -316,8 +325,13 @@ impl RdbFile {
         while !self.group.is_stopping() {
             let age = time::now().saturating_duration_since(self.status().saved);
             let changes = self.changes();
-            let is_due =
-                !self.lifecycle.is_loading() && self.save_points.lock(|points| points.is_due(age, changes));
+            // A script or a client of the peer port may have flushed all keys.
+            let is_flushed =
+                self.group.store.cleared_at.load(Ordering::Relaxed) > self.status().revision.unwrap_or(0);
+            let is_due = !self.lifecycle.is_loading()
+                && self
+                    .save_points
+                    .lock(|points| points.is_due(age, changes) || (is_flushed && !points.is_empty()));
             let save = if is_due { self.try_begin() } else { None };
             match save.map(Save::run) {
                 Some(Err(_)) => self.group.stop.sleep(RETRY),

@@ -69,6 +69,17 @@ impl Ledger {
         durable::replace(&directory.join(NAME), self.text())
     }
 
+    /// Removes the ledger in the directory of a node, if it has one.
+    ///
+    /// # Errors
+    /// Errors of the file system.
+    pub fn remove(directory: &Path) -> io::Result<()> {
+        match std::fs::remove_file(directory.join(NAME)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| File::open(directory)?.sync_all()),
+        }
+    }
+
     /// Records that a node may change its keys, if it has a ledger.
     ///
     /// # Errors

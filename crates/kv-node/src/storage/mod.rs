@@ -7,4 +7,5 @@ pub mod disk;
 pub mod forecast;
 pub mod ledger;
 pub mod space;
+pub mod transient;
 pub mod volume;

@@ -1,5 +1,5 @@
-//! `Volume`: the file system that has the data directory. It is that of the machine, or a simulated
-//! one. Every access of a running node to that directory passes here.
+//! `Volume`: the file system that has the data directory. It is that of the machine, a transient
+//! one or a simulated one. Every access of a running node to that directory passes here.
 
 #[cfg(feature = "sim")]
 use raft_core::sim::{SimDisk, SimFile};
@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 use kv_process::durable;
 use raft_core::wal::{Disk, DiskFile, RealDisk};
 
+use super::transient::{TransientDisk, TransientFile};
+
 /// With fewer free inodes a disk is full: a node needs some for a segment and a snapshot.
 const MIN_INODES: u64 = 4;
 
@@ -19,6 +21,7 @@ const MIN_INODES: u64 = 4;
 #[derive(Clone)]
 pub enum Volume {
     Real(RealDisk),
+    Transient(TransientDisk),
     #[cfg(feature = "sim")]
     Simulated(SimDisk),
 }
@@ -26,6 +29,7 @@ pub enum Volume {
 /// An open file of a [`Volume`].
 pub enum VolumeFile {
     Real(File),
+    Transient(TransientFile),
     #[cfg(feature = "sim")]
     Simulated(SimFile),
 }
@@ -41,11 +45,12 @@ impl Drop for FileLock {
     }
 }
 
-/// Evaluates the same expression for either variant.
+/// Evaluates the same expression for each variant.
 macro_rules! either {
     ($value:expr, $inner:ident => $body:expr) => {
         match $value {
             Self::Real($inner) => $body,
+            Self::Transient($inner) => $body,
             #[cfg(feature = "sim")]
             Self::Simulated($inner) => $body,
         }
@@ -74,13 +79,17 @@ impl Volume {
 
     /// Returns the directories in `dir` that have a file `name`.
     pub fn directories_with(&self, dir: &Path, name: &str) -> Vec<PathBuf> {
-        #[cfg(feature = "sim")]
-        if let Volume::Simulated(disk) = self {
-            let files = disk.paths().into_iter().filter(|file| file.starts_with(dir) && file.ends_with(name));
-            return files.filter_map(|file| file.parent().map(Path::to_owned)).collect();
-        }
-        let entries = dir.read_dir().into_iter().flatten().flatten();
-        entries.map(|entry| entry.path()).filter(|below| below.join(name).exists()).collect()
+        let paths = match self {
+            Volume::Real(_) => {
+                let entries = dir.read_dir().into_iter().flatten().flatten();
+                return entries.map(|entry| entry.path()).filter(|below| below.join(name).exists()).collect();
+            }
+            Volume::Transient(disk) => disk.paths(),
+            #[cfg(feature = "sim")]
+            Volume::Simulated(disk) => disk.paths(),
+        };
+        let files = paths.into_iter().filter(|file| file.starts_with(dir) && file.ends_with(name));
+        files.filter_map(|file| file.parent().map(Path::to_owned)).collect()
     }
 
     /// Bytes of the disk that `path` is on: those that this process may still write, and all.
@@ -99,20 +108,20 @@ impl Volume {
 
     /// Bytes that a file takes on the disk. XFS allocates ahead for a file that grows.
     pub fn allocated_bytes(&self, path: &Path) -> io::Result<u64> {
-        #[cfg(feature = "sim")]
-        if let Volume::Simulated(disk) = self {
-            return disk.open(path)?.size();
+        match self {
+            Volume::Real(_) => Ok(path.metadata()?.blocks() * 512),
+            Volume::Transient(disk) => disk.open(path)?.allocated_bytes(),
+            #[cfg(feature = "sim")]
+            Volume::Simulated(disk) => disk.open(path)?.size(),
         }
-        Ok(path.metadata()?.blocks() * 512)
     }
 
     /// Makes a file that takes `bytes` of the disk, if twice as many fit.
     pub(crate) fn reserve(&self, path: &Path, bytes: u64) -> io::Result<()> {
-        #[cfg(feature = "sim")]
-        if let Volume::Simulated(disk) = self {
+        if !matches!(self, Volume::Real(_)) {
             return [2 * bytes, bytes].into_iter().try_for_each(|bytes| {
                 self.release(path);
-                disk.create(path)?.allocate(0, bytes)
+                self.create(path)?.allocate(0, bytes)
             });
         }
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
@@ -124,6 +133,7 @@ impl Volume {
     pub(super) fn release(&self, path: &Path) {
         let _ = match self {
             Volume::Real(_) => std::fs::remove_file(path),
+            Volume::Transient(disk) => disk.remove(path),
             #[cfg(feature = "sim")]
             Volume::Simulated(disk) => disk.remove(path),
         };
@@ -164,7 +174,9 @@ impl Disk for Volume {
 
     fn lock(&self, path: &Path) -> io::Result<Option<Self::Lock>> {
         Ok(match self {
-            Volume::Real(disk) => disk.lock(path)?.map(|file| Box::new(FileLock(file)) as Self::Lock),
+            Volume::Real(_) | Volume::Transient(_) => {
+                RealDisk.lock(path)?.map(|file| Box::new(FileLock(file)) as Self::Lock)
+            }
             #[cfg(feature = "sim")]
             Volume::Simulated(disk) => disk.lock(path)?.map(|lock| Box::new(lock) as Self::Lock),
         })
@@ -200,6 +212,12 @@ impl DiskFile for VolumeFile {
 impl From<File> for VolumeFile {
     fn from(file: File) -> VolumeFile {
         VolumeFile::Real(file)
+    }
+}
+
+impl From<TransientFile> for VolumeFile {
+    fn from(file: TransientFile) -> VolumeFile {
+        VolumeFile::Transient(file)
     }
 }
 

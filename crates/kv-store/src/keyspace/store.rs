@@ -1,6 +1,6 @@
 //! `Store`: a node's handle to the current state, and to the queues that apply fills.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -55,6 +55,9 @@ pub struct Store {
     has_had_routes: Arc<AtomicBool>,
     /// The flag is set while a stopwatch may run. Relaxed: it publishes nothing.
     stopwatch: Arc<(AtomicBool, Spin<SharedStopwatch>)>,
+    /// The last log index at which a flush has left no key in any database. Relaxed: it publishes
+    /// nothing.
+    pub cleared_at: Arc<AtomicU64>,
 }
 
 impl Store {
@@ -71,6 +74,7 @@ impl Store {
             routes: Arc::default(),
             has_had_routes: Arc::default(),
             stopwatch: Arc::default(),
+            cleared_at: Arc::default(),
             budget,
             clock,
         }

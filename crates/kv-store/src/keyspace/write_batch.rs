@@ -115,6 +115,8 @@ pub struct Bounds {
     pub memory_bytes: u64,
     /// The memory that the node's container leaves for the data and the changes of one entry.
     pub container_bytes: u64,
+    /// The number of databases that a command can name.
+    pub databases: u8,
 }
 
 impl Bounds {
@@ -126,6 +128,7 @@ impl Bounds {
         reply_bytes: 2 * MAX_REPLY_BYTES,
         memory_bytes: 0,
         container_bytes: u64::MAX,
+        databases: kv_protocol::command::program::DATABASES,
     };
 }
 

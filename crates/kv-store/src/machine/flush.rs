@@ -2,6 +2,8 @@
 //!
 //! A flush takes constant time, because it only records a revision before which no key exists.
 
+use std::sync::atomic::Ordering;
+
 use super::KvMachine;
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::contents::Contents;
@@ -43,6 +45,9 @@ impl KvMachine {
         }
         self.sweeps.push(database, index, counts.record_bytes);
         self.revision = index;
+        if self.databases.iter().all(|totals| totals.counts.keys == 0) {
+            self.store.cleared_at.store(index, Ordering::Relaxed);
+        }
     }
 
     /// Notes for `WATCH` that entry `index` is about to remove all keys of a database.

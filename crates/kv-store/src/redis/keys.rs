@@ -279,7 +279,7 @@ pub(crate) fn copy_database(batch: &WriteBatch<'_>, words: Words<'_>) -> Result<
     while let Some(option) = options.next_of(&["replace", "db"])? {
         match option {
             "replace" => replaces = true,
-            "db" => database = database_of(words, options.value()?)?,
+            "db" => database = database_of(batch, words, options.value()?)?,
             _ => return Err(SYNTAX),
         }
     }
@@ -292,7 +292,7 @@ pub(crate) fn copy_database(batch: &WriteBatch<'_>, words: Words<'_>) -> Result<
 
 pub(crate) fn move_to(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
-    let database = database_of(words, 2)?;
+    let database = database_of(batch, words, 2)?;
     if database == batch.database() {
         return Err(SAME_OBJECT.into());
     }
@@ -313,8 +313,8 @@ fn swapdb(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     }
     words.integer(1).map_err(|_| "ERR invalid first DB index")?;
     words.integer(2).map_err(|_| "ERR invalid second DB index")?;
-    let one = database_of(words, 1)?;
-    let other = database_of(words, 2)?;
+    let one = database_of(batch, words, 1)?;
+    let other = database_of(batch, words, 2)?;
     let keys: u64 = [one, other].map(|database| batch.within(database, |batch| batch.len())).iter().sum();
     if one != other && batch.affords(keys as usize * 2 * KEY_WORK) {
         let bytes: u64 = [one, other].iter().map(|it| batch.stored_counts()[usize::from(*it)].bytes).sum();
@@ -331,9 +331,9 @@ fn swapdb(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(Reply::OK)
 }
 
-fn database_of(words: Words<'_>, index: usize) -> Result<u8> {
+fn database_of(batch: &WriteBatch<'_>, words: Words<'_>, index: usize) -> Result<u8> {
     let number = number::parse_integer(words.get(index)).ok_or(NOT_AN_INTEGER)?;
-    let database = u8::try_from(number).ok().filter(|database| *database < DATABASES);
+    let database = u8::try_from(number).ok().filter(|database| *database < batch.bounds().databases);
     database.ok_or_else(|| NO_SUCH_DATABASE.into())
 }
 

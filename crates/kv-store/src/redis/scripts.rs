@@ -425,8 +425,7 @@ impl Calls<'_, '_> {
 
     fn select(&mut self, index: &[u8]) -> Result {
         let index = super::parse_integer(index).ok_or(NOT_AN_INTEGER)?;
-        let database =
-            u8::try_from(index).ok().filter(|index| *index < kv_protocol::command::program::DATABASES);
+        let database = u8::try_from(index).ok().filter(|index| *index < self.batch.bounds().databases);
         let listener = self.session.environment.listener.get();
         self.database =
             database.ok_or_else(|| listener.map_or(NO_SUCH_DATABASE, |it| it.no_such_database(index)))?;

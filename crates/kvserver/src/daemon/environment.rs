@@ -33,6 +33,7 @@ pub(super) fn group_config(config: &kv_config::Config, id: NodeId, options: Opti
             reply_bytes: settings.max_client_backlog_bytes,
             memory_bytes: settings.max_memory as u64,
             container_bytes: super::sizing::room_for_data(settings),
+            databases: settings.databases,
         },
         prefers_lease: settings.read_mode == LeaseUse::Always,
         election_timeout: settings.election_ms,

@@ -133,7 +133,8 @@ pub(crate) fn run_process(
         sizing::fit_into_container(&mut config.settings, bytes);
     }
     let runtime = runtime(&settings)?;
-    let running = runtime.block_on(move || start_on(Volume::REAL, config, NodeId(id), options));
+    let volume = if settings.is_transient { Volume::Transient(Default::default()) } else { Volume::REAL };
+    let running = runtime.block_on(move || start_on(volume, config, NodeId(id), options));
     let running = match running {
         Ok(running) => running,
         Err(error) => {

@@ -24,7 +24,6 @@ use kv_drop_in::load::Start;
 use kv_drop_in::plan::{self, Plan};
 use kv_drop_in::process::{self, PidFile};
 use kv_drop_in::syntax::{self, Directive, Reader};
-use kv_node::storage::ledger::Ledger;
 use kv_protocol::command::since::COMPATIBLE_REDIS;
 use kv_transfer::terminal::say;
 
@@ -44,7 +43,8 @@ Examples:
 
 Each setting is translated, ignored with a note in the log, or refused with the reason. The first
 start imports dump.rdb, or with --appendonly yes the append-only files. Variables such as
-KVSERVER_WORKERS set the keys of `kvserver reference`.
+KVSERVER_WORKERS set the keys of `kvserver reference`. With --save \"\" and without --appendonly yes,
+the node keeps no keys on disk.
 ";
 
 /// Does what the arguments say, of which the first is the program's name, and returns its exit
@@ -107,7 +107,7 @@ fn run(words: &[Vec<u8>], is_valkey: bool) -> Result<ExitCode, String> {
     let starting = Starting::begin().map_err(|error| format!("cannot start a thread: {error}"))?;
     let mut home = Home::find(&plan.directory, plan.instance())?;
     plan.set_home(home.path.clone(), home.instance.has_private_rdb);
-    let ledger = Ledger::read(&plan.node_directory()).map_err(|error| error.to_string())?.unwrap_or_default();
+    let ledger = home.ledger()?;
     let is_of_other = home.taken_append_only.contains(&plan.append_only_name());
     let append_only = (!is_of_other).then(|| plan.directory.join(plan.append_only_name()));
     let found = Found::survey(&plan, append_only.as_deref(), &ledger)?;
@@ -141,14 +141,12 @@ fn run(words: &[Vec<u8>], is_valkey: bool) -> Result<ExitCode, String> {
 }
 
 fn announce(notes: &plan::Notes, warnings: &[String]) {
-    tracing::info!(
-        "Moon {} runs as redis-server: one node, durable but not replicated",
-        env!("CARGO_PKG_VERSION")
-    );
+    let kind = match notes.is_transient {
+        true => "one node without persistence, which loses its keys when it stops",
+        false => "one node, durable but not replicated",
+    };
+    tracing::info!("Moon {} runs as redis-server: {kind}", env!("CARGO_PKG_VERSION"));
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    if notes.disables_append_only {
-        tracing::info!("appendonly no has no effect: every write is on disk before its reply");
-    }
     if !notes.ignored.is_empty() {
         tracing::info!("these settings are ignored: {}", notes.ignored.join(", "));
     }

@@ -234,7 +234,7 @@ impl ClientConnection<'_> {
                 self.server.statistics.latencies.count_rejected(spec);
                 Err(error)
             }
-            None => self.session.queue(spec, words, limit),
+            None => self.session.queue(spec, words, limit, self.server.node.settings().databases),
         };
         self.connection.data.note_command(spec.name, &self.session);
         planned.reply(&mut self.output, |out| match queued {

@@ -1,6 +1,6 @@
 //! What the connection adds to the answers of a few commands: it logs flushes for the audit trail,
-//! and at the cluster port it counts only the subscribers of this node, as Redis Cluster does.
-//! Cluster clients add up the counts of all nodes.
+//! saves the RDB file after `FLUSHALL`, and at the cluster port it counts only the subscribers of
+//! this node, as Redis Cluster does. Cluster clients add up the counts of all nodes.
 
 use bytes::Bytes;
 use kv_node::shards::Port;
@@ -50,6 +50,11 @@ impl ClientConnection<'_> {
             };
             for (call, reply) in calls.iter().zip(replies).filter(|(_, it)| !matches!(it, Reply::Error(_))) {
                 self.audit(call, Outcome::Done);
+                if let Some(file) = &self.server.rdb_file
+                    && call.words[0].eq_ignore_ascii_case(b"flushall")
+                {
+                    file.save_after_flush();
+                }
                 if let Some(own) = self.own_count(&call.words) {
                     *reply = own;
                 }

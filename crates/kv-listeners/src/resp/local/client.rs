@@ -5,7 +5,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_node::forward::reads::LocalReads;
 use kv_protocol::command::ReadMode;
-use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::since::COMPATIBLE_REDIS;
 use kv_store::acl::DEFAULT;
 use kv_store::redis::Client as Subcommand;
@@ -127,7 +126,7 @@ pub(super) fn read_only(context: &mut Context<'_>, words: Arguments<'_>) {
 
 pub(super) fn select(context: &mut Context<'_>, words: Arguments<'_>) {
     match super::integer(words.get(1)) {
-        Ok(number) if (0..DATABASES.into()).contains(&number) => {
+        Ok(number) if (0..context.server.node.settings().databases.into()).contains(&number) => {
             context.session.database = number as u8;
             context.out.ok();
         }

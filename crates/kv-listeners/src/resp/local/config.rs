@@ -6,11 +6,11 @@
 use std::sync::atomic::Ordering;
 
 use kv_config::SyncMode;
+use kv_config::redis_values::SavePoints;
 use kv_config::stored::{self, CHANNELS_SETTING, POLICY_NAMES, POLICY_SETTING, Stored};
 use kv_node::shards::Port;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_protocol::command::glob::{LONG_PATTERNS, MAX_NAME_PATTERN_BYTES, Matcher};
-use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::{Error, Refusal};
 use kv_store::redis::{Config, wrong_arguments};
 
@@ -58,6 +58,8 @@ pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Argum
     }
 }
 
+const STAYS_PERSISTENT: &str = "the node would still write every change to its log: restart it with this setting to keep no keys on disk";
+
 /// The settings whose name `is_asked`, with their values.
 fn all(context: &Context<'_>, mut is_asked: impl FnMut(&str) -> bool) -> Vec<(&'static str, String)> {
     let server = &**context.server;
@@ -84,7 +86,7 @@ fn all(context: &Context<'_>, mut is_asked: impl FnMut(&str) -> bool) -> Vec<(&'
         ("maxmemory-samples", &|| "5".into()),
         // Connections have limits of their own.
         ("maxmemory-clients", &|| "0".into()),
-        ("databases", &|| DATABASES.to_string()),
+        ("databases", &|| node.settings().databases.to_string()),
         ("maxclients", &|| config.max_clients.to_string()),
         ("tcp-keepalive", &|| config.keepalive.map_or(0, |time| time.as_secs()).to_string()),
         ("timeout", &|| config.idle_timeout.map_or(0, |timeout| timeout.as_secs()).to_string()),
@@ -193,8 +195,13 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), ErrorLine>
                 None
             }
             None if *name == SAVE && context.server.rdb_file.is_some() => {
-                let points = String::from_utf8_lossy(value).parse();
-                save_points = Some(points.map_err(|_| failed("Invalid save parameters"))?);
+                let points: SavePoints =
+                    String::from_utf8_lossy(value).parse().map_err(|_| failed("Invalid save parameters"))?;
+                let ends_persistence = points.is_empty() && !context.server.lifecycle.is_append_only();
+                if ends_persistence && !context.server.node.settings().is_transient {
+                    return Err(failed(STAYS_PERSISTENT).into());
+                }
+                save_points = Some(points);
                 None
             }
             None if *name == PERCENTILES => {

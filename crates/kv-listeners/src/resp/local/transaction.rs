@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_protocol::command::program::{DATABASES, MAX_CALLS};
+use kv_protocol::command::program::MAX_CALLS;
 use kv_protocol::command::queued::Queued;
 use kv_protocol::command::received::{Checked, Received};
 use kv_protocol::command::span::Span;
@@ -213,11 +213,12 @@ impl Session {
         spec: &'static Spec,
         words: Arguments<'_>,
         limit: usize,
+        databases: u8,
     ) -> Result<(), &'static str> {
         let transaction = self.transaction.as_mut().expect("only a transaction queues commands");
         if matches!(spec.run, Run::Local(Local::Select)) {
             let number = redis::parse_integer(words.get(1)).and_then(|number| u8::try_from(number).ok());
-            transaction.database = number.filter(|number| *number < DATABASES).or(transaction.database);
+            transaction.database = number.filter(|number| *number < databases).or(transaction.database);
         }
         if transaction.has_failed {
             // It will not be executed, so nothing is kept.
