@@ -39,7 +39,8 @@ fn the_seeds_conf_file_has_three_nodes_with_four_keys_each() {
         assert_eq!(node.resp, Some(format!("127.0.0.1:{}", 21930 + id).parse().unwrap()));
         assert_eq!(node.http, Some(format!("127.0.0.1:{}", 21940 + id).parse().unwrap()));
     }
-    assert_eq!(config.settings, parse(&format!("{NODES}{NEW}max_value_bytes=12MiB\n")).unwrap().settings);
+    let expected = parse(&format!("{NODES}{NEW}max_value_bytes=12MiB\n")).unwrap().settings;
+    assert_eq!(config.settings, Settings { data: conf_file("data"), ..expected });
 }
 
 #[test]

@@ -3,9 +3,9 @@
 //! A node needs its log and its snapshots while it runs, and they are too large for its memory. So
 //! they take room on the disk, but in files without a name, which the kernel frees however the
 //! process ends. Each file is encrypted with a key that only the process has, so the freed blocks
-//! reveal nothing. Directories and lock files are real, and have no data.
+//! reveal nothing. Only lock files are real, and they are empty.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -25,6 +25,7 @@ const PIECE_BYTES: usize = 256 << 10;
 #[derive(Clone, Default)]
 pub struct TransientDisk {
     files: Arc<Spin<BTreeMap<PathBuf, TransientFile>>>,
+    directories: Arc<Spin<BTreeSet<PathBuf>>>,
 }
 
 #[derive(Clone)]
@@ -50,11 +51,12 @@ impl Disk for TransientDisk {
     type Lock = File;
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        std::fs::create_dir_all(path)
+        self.directories.lock(|all| all.extend(path.ancestors().map(Path::to_owned)));
+        Ok(())
     }
 
     fn create(&self, path: &Path) -> io::Result<TransientFile> {
-        let file = tempfile::tempfile_in(path.parent().unwrap_or(path))?;
+        let file = tempfile::tempfile_in(real_directory(path))?;
         let file =
             TransientFile(Arc::new(Contents { file, key: random_bytes(), written: AtomicU64::new(0) }));
         let named =
@@ -67,21 +69,27 @@ impl Disk for TransientDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        if !self.directories.lock(|all| all.contains(dir)) {
+            return Err(io::ErrorKind::NotFound.into());
+        }
         let name = |path: &PathBuf| Some(path.file_name()?.to_string_lossy().into_owned());
         Ok(self.paths().iter().filter(|path| path.parent() == Some(dir)).filter_map(name).collect())
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let renamed =
+            |path: &Path| PathBuf::from_iter(to.iter().chain(path.iter().skip(from.iter().count())));
+        let is_directory = self.directories.lock(|all| {
+            let moved = Vec::from_iter(all.extract_if(.., |path| path.starts_with(from)));
+            all.extend(moved.iter().map(|path| renamed(path)));
+            !moved.is_empty()
+        });
         // To close a file takes long, so the replaced ones are dropped outside the lock.
         let replaced = self.files.lock(|files| {
             let moved = Vec::from_iter(files.extract_if(.., |path, _| path.starts_with(from)));
-            let insert = |(path, file): (PathBuf, TransientFile)| {
-                let below = path.components().skip(from.components().count());
-                files.insert(to.components().chain(below).collect(), file)
-            };
-            Vec::from_iter(moved.into_iter().map(insert))
+            Vec::from_iter(moved.into_iter().map(|(path, file)| files.insert(renamed(&path), file)))
         });
-        if replaced.is_empty() { Err(io::ErrorKind::NotFound.into()) } else { Ok(()) }
+        if replaced.is_empty() && !is_directory { Err(io::ErrorKind::NotFound.into()) } else { Ok(()) }
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -93,8 +101,14 @@ impl Disk for TransientDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<File>> {
+        std::fs::create_dir_all(path.parent().unwrap_or(path))?;
         RealDisk.lock(path)
     }
+}
+
+/// Returns the directory of the machine whose disk has the room for a transient path.
+pub(super) fn real_directory(path: &Path) -> &Path {
+    path.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("."))
 }
 
 impl TransientFile {
@@ -192,7 +206,8 @@ mod tests {
         assert!(disk.create(&path("old/b")).is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists));
         disk.rename(&path("old/a"), &path("old/b")).unwrap();
         disk.rename(&path("old"), &path("new")).unwrap();
-        assert_eq!([disk.list(&path("old")).unwrap(), disk.list(&path("new")).unwrap()], [vec![], vec!["b"]]);
+        assert!(disk.list(&path("old")).is_err_and(|error| error.kind() == io::ErrorKind::NotFound));
+        assert_eq!(disk.list(&path("new")).unwrap(), ["b"]);
         assert_eq!(contents(&disk.open(&path("new/b")).unwrap()), b"first");
         disk.remove(&path("new/b")).unwrap();
         assert!(disk.remove(&path("new/b")).is_err() && disk.rename(&path("new/b"), &path("c")).is_err());

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use kv_process::durable;
 use raft_core::wal::{Disk, DiskFile, RealDisk};
 
-use super::transient::{TransientDisk, TransientFile};
+use super::transient::{TransientDisk, TransientFile, real_directory};
 
 /// With fewer free inodes a disk is full: a node needs some for a segment and a snapshot.
 const MIN_INODES: u64 = 4;
@@ -74,6 +74,9 @@ impl Volume {
         if path.metadata()?.permissions().mode() & 0o077 != 0 {
             std::fs::set_permissions(path, PermissionsExt::from_mode(0o700))?;
         }
+        if let Volume::Transient(disk) = self {
+            disk.create_dir(path)?;
+        }
         Ok(())
     }
 
@@ -100,6 +103,7 @@ impl Volume {
             let total = disk.capacity().unwrap_or(1 << 40);
             return Ok((total.saturating_sub(disk.used_bytes()), total));
         }
+        let path = if let Volume::Transient(_) = self { real_directory(path) } else { path };
         let disk = rustix::fs::statvfs(path)?;
         // File systems that make inodes on demand report none at all.
         let has_inodes = disk.f_files == 0 || disk.f_favail >= MIN_INODES;
@@ -174,9 +178,8 @@ impl Disk for Volume {
 
     fn lock(&self, path: &Path) -> io::Result<Option<Self::Lock>> {
         Ok(match self {
-            Volume::Real(_) | Volume::Transient(_) => {
-                RealDisk.lock(path)?.map(|file| Box::new(FileLock(file)) as Self::Lock)
-            }
+            Volume::Real(disk) => disk.lock(path)?.map(|file| Box::new(FileLock(file)) as Self::Lock),
+            Volume::Transient(disk) => disk.lock(path)?.map(|file| Box::new(FileLock(file)) as Self::Lock),
             #[cfg(feature = "sim")]
             Volume::Simulated(disk) => disk.lock(path)?.map(|lock| Box::new(lock) as Self::Lock),
         })

@@ -42,6 +42,29 @@ fn without_arguments_kvserver_starts_a_node_and_kvctl_finds_it() {
 }
 
 #[test]
+fn a_configuration_file_means_one_store_in_every_working_directory() {
+    let fixture = Fixture::new(1, "");
+    let in_directory = |directory: &Path, arguments: &[&str]| {
+        let mut command = Command::new(server_path());
+        command.args(arguments).arg("-f").arg(fixture.conf()).current_dir(directory);
+        command
+    };
+    for count in ["1\n", "2\n"] {
+        let elsewhere = tempfile::tempdir().unwrap();
+        let _node = Guard::start(in_directory(elsewhere.path(), &[]).stderr(Stdio::null()));
+        fixture.wait_until_served();
+        assert_eq!(text(&fixture.kvctl(&["incr", "starts"])), count);
+    }
+    // Such a store is passed over neither beside another one nor for a new one.
+    let other = tempfile::tempdir().unwrap();
+    std::fs::create_dir_all(other.path().join("data/node-0")).unwrap();
+    let advice = format!("such as data={}/data", other.path().canonicalize().unwrap().display());
+    assert_fails(&in_directory(other.path(), &["check"]).output().unwrap(), 1, &advice);
+    std::fs::remove_dir_all(fixture.data()).unwrap();
+    assert_fails(&in_directory(other.path(), &[]).output().unwrap(), 1, &advice);
+}
+
+#[test]
 fn flags_work_before_and_after_the_subcommand() {
     let fixture = Fixture::new(1, "");
     let conf = fixture.conf();

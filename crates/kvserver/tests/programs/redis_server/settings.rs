@@ -84,6 +84,19 @@ fn tls_protocols_can_exclude_version_1_2() {
 }
 
 #[test]
+fn no_command_reaches_a_database_beyond_the_setting() {
+    let volume = Volume::new();
+    let server = volume.start(&["--databases", "3"]);
+    assert_eq!([volume.ask("-n 2 set k v"), volume.ask("set k v")], ["OK"; 2]);
+    assert_eq!(volume.ask("config get databases"), "databases\n3");
+    for command in ["select 3", "move k 3", "copy k k db 3", "swapdb 0 3", "eval redis.call('select',3) 0"] {
+        assert!(volume.ask(command).starts_with("ERR DB index is out of range"), "{command}");
+    }
+    server.stop();
+    volume.assert_refused(&["--databases", "2"], "database 2 has keys, but databases is 2");
+}
+
+#[test]
 fn only_the_use_of_a_database_from_16_on_fails() {
     let volume = Volume::new();
     let flags = ["--databases", "1025"];

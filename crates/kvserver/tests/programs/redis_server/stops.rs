@@ -16,7 +16,7 @@ fn order(port: u16, acknowledged: &AtomicU64) {
 }
 
 /// Sends commands at once, and returns all replies when the connection has ended.
-fn pipeline(port: u16, commands: &str) -> String {
+pub(super) fn pipeline(port: u16, commands: &str) -> String {
     let mut stream = connect(port);
     stream.write_all(commands.as_bytes()).unwrap();
     let mut replies = String::new();
