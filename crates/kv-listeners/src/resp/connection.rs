@@ -105,7 +105,7 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         backlog: None,
         push_handle: None,
         barrier: None,
-        outage: None,
+        retry: failure::Retry::Possible,
         resend: resend::Resend::default(),
         is_monitoring: false,
         memory: memory::Memory::new(account),
@@ -161,8 +161,7 @@ struct ClientConnection<'a> {
     push_handle: Option<PushHandle>,
     /// Set during a series of requests that subscribe or unsubscribe.
     barrier: Option<subscribe::Barrier>,
-    /// Set while the pipeline has failed for some slots, and continues for the others.
-    outage: Option<failure::Outage>,
+    retry: failure::Retry,
     resend: resend::Resend,
     /// Whether the client runs `MONITOR`, so that its push queue gets the commands of other
     /// clients.

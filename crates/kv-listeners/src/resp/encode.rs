@@ -153,7 +153,12 @@ impl Output {
 
     /// Whether the node has refused a request with one of `codes`.
     pub(super) fn has_refusal(&self, codes: &[&str]) -> bool {
-        self.errors.iter().any(|error| error.offset.is_some() && codes.contains(&&*error.code))
+        self.count_refusals(codes) > 0
+    }
+
+    /// The number of requests that the node has refused with one of `codes`.
+    pub(super) fn count_refusals(&self, codes: &[&str]) -> usize {
+        self.errors.iter().filter(|error| error.offset.is_some() && codes.contains(&&*error.code)).count()
     }
 
     /// Changes the code of each refusal with one of `codes` to `new`.

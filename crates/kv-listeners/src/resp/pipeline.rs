@@ -8,13 +8,16 @@
 //! ```
 //!
 //! So a pipeline waits for a leader once, and it has no hole: a client that retries the refused
-//! requests keeps their order. A failed pipeline also keeps its database and its user, so a retry
-//! runs where the first attempt would have run.
+//! requests keeps their order.
+//!
+//! A pipeline that has [missed a change](Pipeline::miss_change) of its connection's state does not
+//! return to `Ready`: see `connection/failure.rs`.
 
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_protocol::command::{Error, Refusal};
+use kv_store::redis::{Client, Local, Run, Spec};
 
 use super::config::Timeouts;
 use super::error_line::ErrorLine;
@@ -22,12 +25,30 @@ use super::error_line::ErrorLine;
 /// The silence that ends a long pipeline.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 
-/// The silence that ends a long pipeline which has [missed a change](Pipeline::miss_change).
-const LONG_PAUSE: Duration = Duration::from_secs(1);
-
 /// This many requests that arrive together are one client's pipeline, whose next piece is worth a
 /// wait. Fewer requests may be those of many tasks that share the connection, and never pause.
 const BULK_REQUESTS: usize = 64;
+
+/// Whether a command changes the database, the user or the protocol of its connection.
+#[inline]
+pub(super) fn changes_standing(spec: &Spec) -> bool {
+    matches!(spec.run, Run::Local(Local::Select | Local::Auth | Local::Hello | Local::Reset))
+}
+
+/// Whether a command changes what the later requests of its connection mean.
+#[inline]
+pub(super) fn changes_state(spec: &Spec) -> bool {
+    changes_standing(spec)
+        || matches!(
+            spec.run,
+            Run::Local(
+                Local::Multi
+                    | Local::Discard
+                    | Local::ReadOnly
+                    | Local::Client(Client::Reply | Client::ReadMode | Client::Tracking | Client::Caching)
+            )
+        )
+}
 
 #[derive(Debug, Default)]
 pub(super) enum Pipeline {
@@ -47,8 +68,8 @@ pub(super) struct FailedPipeline {
     pub(super) since: Instant,
     /// Whether the pipeline has failed because its client has closed the connection.
     is_abandoned: bool,
-    /// The silence that ends the pipeline once it has missed a change, and zero before that.
-    silence: Duration,
+    /// Whether a request that [changes the state](changes_state) of the connection was refused.
+    has_missed_change: bool,
     /// The requests since the node has last found no input.
     requests: usize,
 }
@@ -111,17 +132,18 @@ impl Pipeline {
         }
     }
 
-    /// Refuses the rest, because a request such as `SELECT` was refused on which the rest depends.
-    /// To end such a pipeline too early would send writes to the wrong database.
+    /// Refuses all further requests, because the connection may not be in the state that its client
+    /// believes.
     pub(super) fn miss_change(&mut self) {
         self.fail();
         if let Pipeline::Failed(failure) = self {
-            failure.silence = failure.silence.max(PAUSE);
+            failure.has_missed_change = true;
         }
     }
 
+    #[inline]
     pub(super) fn has_missed_change(&self) -> bool {
-        matches!(self, Pipeline::Failed(failure) if !failure.silence.is_zero())
+        matches!(self, Pipeline::Failed(failure) if failure.has_missed_change)
     }
 
     /// Refuses the rest, because the client has closed the connection during a wait.
@@ -137,14 +159,11 @@ impl Pipeline {
         matches!(self, Pipeline::Failed(failure) if failure.is_abandoned)
     }
 
-    /// Notes a batch of a failed pipeline. `is_long` says that the batch is a part of long input.
+    /// Notes a batch of a failed pipeline.
     #[inline]
-    pub(super) fn note_batch(&mut self, requests: usize, is_long: bool) {
+    pub(super) fn note_batch(&mut self, requests: usize) {
         if let Pipeline::Failed(failure) = self {
             failure.requests += requests;
-            if is_long && !failure.silence.is_zero() {
-                failure.silence = LONG_PAUSE;
-            }
         }
     }
 
@@ -152,7 +171,7 @@ impl Pipeline {
     pub(super) fn note_drained(&mut self) -> Duration {
         let Pipeline::Failed(failure) = self else { return Duration::ZERO };
         let is_bulk = std::mem::take(&mut failure.requests) >= BULK_REQUESTS;
-        failure.silence.max(if is_bulk { PAUSE } else { Duration::ZERO })
+        if is_bulk { PAUSE } else { Duration::ZERO }
     }
 
     /// Gives the next request a new deadline: there was progress, or a wait for the client's sake.
@@ -175,7 +194,7 @@ impl Pipeline {
                 error,
                 since,
                 is_abandoned: false,
-                silence: Duration::ZERO,
+                has_missed_change: false,
                 requests: 0,
             });
         }

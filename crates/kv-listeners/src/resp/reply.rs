@@ -16,6 +16,8 @@ pub(super) struct Standing {
     pub(super) database: u8,
     pub(super) login: Login,
     pub(super) version: Version,
+    /// Whether the transaction changes no other state of the connection, such as its tracking.
+    pub(super) is_whole_state: bool,
 }
 
 /// What the reply to `EXEC` needs beside the answer.

@@ -14,7 +14,6 @@ use kv_protocol::turn;
 
 use kv_store::redis::{self, Spec};
 
-use super::failure::changes_standing;
 use super::plan::{LATE, Planned};
 use super::planner::Next;
 use super::subscribe::shares_barrier;
@@ -59,7 +58,7 @@ impl ClientConnection<'_> {
     /// Executes the requests of one read and sends their replies.
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn execute(&mut self, batch: &RequestBatch) -> Result<(), Disconnected> {
-        self.resend.begin_batch(batch.input_bytes() + self.buffer.len());
+        self.begin_batch(batch);
         self.wait_for_turn()?;
         self.follow_users()?;
         self.connection.data.note_input(batch.input_bytes());
@@ -210,10 +209,8 @@ impl ClientConnection<'_> {
         let waits = is(b"wait") || is(b"waitaof");
         let asks_cluster = !self.has_newest_users || is(b"cluster") || is(b"config") || is(b"acl") || waits;
         let saves = is(b"save") || is(b"bgsave") || is(b"shutdown");
-        let changes_login = is(b"auth")
-            || is(b"hello")
-            || is(b"reset")
-            || (is(b"exec") && self.session.has_queued(changes_standing));
+        let changes_login =
+            is(b"auth") || is(b"hello") || is(b"reset") || (is(b"exec") && self.session.has_queued_change());
         let asks_nodes = is(b"hotkeys") || is(b"client") || is(b"sentinel");
         asks_cluster || asks_nodes || saves || changes_login || is(b"readonly")
     }
@@ -221,9 +218,9 @@ impl ClientConnection<'_> {
     /// Has the node execute the first of some programs, or refuses them.
     #[inline(always)]
     fn run_first(&mut self, programs: &[Program], now: Instant, mode: ReadMode) -> Answers {
-        match self.admit(programs, now) {
-            Ok((count, deadline)) => self.run_admitted(&programs[..count], deadline, mode),
-            Err(error) => self.refusals(error, programs.len()).into(),
+        match self.session.pipeline.deadline_from(now, &self.server.timeouts) {
+            Ok(deadline) => self.run_admitted(programs, deadline, mode),
+            Err(error) => refusals(error, programs.len()),
         }
     }
 
@@ -233,11 +230,6 @@ impl ClientConnection<'_> {
             Ok(program) => self.run_first(&[program], now, mode),
             Err(error) => vec![Ok(Reply::Error(error.into()))].into(),
         }
-    }
-
-    #[cold]
-    fn refusals(&self, error: Error, programs: usize) -> Vec<Answer> {
-        vec![Err(error); if self.outage.is_some() { 1 } else { programs }]
     }
 
     fn run_admitted(&mut self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Answers {
@@ -379,7 +371,7 @@ impl ClientConnection<'_> {
     fn run_one(&mut self, program: Program) -> Result<Reply, Error> {
         let start = time::now();
         let programs = [program];
-        let answer = self.admit(&programs, start).and_then(|(_, deadline)| {
+        let answer = self.session.pipeline.deadline_from(start, &self.server.timeouts).and_then(|deadline| {
             self.server
                 .node
                 .run(&programs, &self.options(deadline, self.session.read_mode), self.port)
@@ -419,10 +411,15 @@ impl ClientConnection<'_> {
             }
             Err(error) => {
                 let line = self.error_line(words, &error);
-                self.reply_answer(&error, &line);
+                self.reply_error(&line);
                 self.session.watched.fail(words, &line);
             }
         }
         Ok(())
     }
+}
+
+#[cold]
+fn refusals(error: Error, programs: usize) -> Answers {
+    vec![Err(error); programs].into()
 }

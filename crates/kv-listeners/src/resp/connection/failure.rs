@@ -1,53 +1,66 @@
 //! The connection's side of a [`Pipeline`] that fails: which requests are refused, whether the
 //! client has left, and where the refused requests end.
 //!
-//! Many tasks of a client may share one connection. So a request for another shard that is down
-//! does not fail the whole pipeline: it begins an [`Outage`].
+//! # A refused change of state
+//!
+//! After a refused `SELECT`, `AUTH` or `MULTI`, the node cannot know which state the client
+//! believes in: a pool hands the connection to its next user, and a producer reads no replies. So
+//! the node refuses all further requests, and closes the connection when it has answered those
+//! that have arrived.
+//!
+//! There is one exception. If every request of a batch was refused with a code that invites a
+//! retry, the client may send that batch again. Any other request ends the connection.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
-use kv_node::shards::Port;
 use kv_protocol::command::{Error, Program, Refusal};
-use kv_protocol::slots::Slots;
-use kv_store::redis::{self, Local, Run, Spec};
+use kv_store::redis::{self, Run, Spec};
 
+use super::resend::RETRIED;
 use super::{BATCH_BYTES, ClientConnection, MIN_READ};
+use crate::resp::backlog;
 use crate::resp::decode::{Arguments, RequestBatch};
 use crate::resp::error_line::ErrorLine;
-use crate::resp::pipeline::{PAUSE, Pipeline};
-use crate::resp::{backlog, local};
+use crate::resp::local::{self, Replies};
+use crate::resp::pipeline::{PAUSE, Pipeline, changes_standing};
 
 const ABANDONED: ErrorLine =
     ErrorLine::transient("TRYAGAIN the client has closed its side of the connection during a wait");
 
-/// Whether a command changes the database, the user or the protocol of its connection.
-#[inline]
-pub(super) fn changes_standing(spec: &Spec) -> bool {
-    matches!(spec.run, Run::Local(Local::Select | Local::Auth | Local::Hello | Local::Reset))
+/// Whether a connection survives a refused change of its state.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Retry {
+    /// It does if the current batch is refused as a whole.
+    Possible,
+    /// It does if the next batch has this [`digest`].
+    Awaited(u64),
+    Impossible,
 }
 
-/// The slots for which the rest of a pipeline is refused, so that it has no hole for any slot.
-pub(super) struct Outage {
-    slots: Slots,
-    /// Since when the outage refuses slots that could be served.
-    since: Instant,
+fn digest(batch: &RequestBatch) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for words in batch.iter() {
+        words.len().hash(&mut hasher);
+        words.tail(0).for_each(|word| word.hash(&mut hasher));
+    }
+    hasher.finish()
 }
 
 impl ClientConnection<'_> {
-    /// Returns how many of some programs may be executed next, at least one, and until when.
-    ///
-    /// # Errors
-    /// The first one is refused.
+    /// Begins a batch. It is refused if the client had to retry another one.
     #[inline(always)]
-    pub(super) fn admit(&mut self, programs: &[Program], now: Instant) -> Result<(usize, Instant), Error> {
-        let deadline = self.session.pipeline.deadline_from(now, &self.server.timeouts)?;
-        let Some(outage) = &self.outage else { return Ok((programs.len(), deadline)) };
-        std::hint::cold_path();
-        match programs.iter().take_while(|it| it.slots().within(&outage.slots).is_empty()).count() {
-            0 => Err(Error::refused(Refusal::Skipped)),
-            count => Ok((count, deadline)),
+    pub(super) fn begin_batch(&mut self, batch: &RequestBatch) {
+        self.resend.begin_batch(batch.input_bytes() + self.buffer.len());
+        if matches!(self.retry, Retry::Awaited(refused) if refused != digest(batch)) {
+            self.session.pipeline.miss_change();
         }
+        // A retry would not repeat the earlier requests of a transaction.
+        let may_retry = !self.session.pipeline.has_missed_change()
+            && !self.session.is_in_transaction()
+            && self.replies == Replies::Sent;
+        self.retry = if may_retry { Retry::Possible } else { Retry::Impossible };
     }
 
     /// Lets the deadline of the requests that have arrived begin at `since`, when the new
@@ -70,8 +83,8 @@ impl ClientConnection<'_> {
             self.resend.forbid();
         }
         match error {
-            Some(error @ (Error::NotExecuted { .. } | Error::OutcomeUnknown { .. })) => {
-                self.note_failure(program, error);
+            Some(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }) => {
+                self.session.pipeline.note(error)
             }
             _ => self.session.pipeline.renew(),
         }
@@ -85,53 +98,21 @@ impl ClientConnection<'_> {
         self.session.pipeline.renew();
     }
 
-    #[cold]
-    fn note_failure(&mut self, program: &Program, error: &Error) {
-        if self.session.pipeline.failure().is_some() {
-            return;
-        }
-        let needed = program.slots();
-        let mut slots = self.unreached_slots();
-        if let Some(outage) = &self.outage {
-            slots = slots.with(&outage.slots);
-        }
-        if needed.within(&slots).is_empty() {
-            return self.session.pipeline.note(Some(error));
-        }
-        if !redis::only_reads(program) {
-            // The retry of an `MSET` must not overwrite later writes to its other slots.
-            slots = slots.with(&needed);
-        }
-        let since = self.outage.as_ref().map_or_else(time::now, |outage| outage.since);
-        self.outage = Some(Outage { slots, since });
-        self.session.pipeline.renew();
-    }
-
-    fn unreached_slots(&self) -> Slots {
-        if self.port == Port::Plain { self.server.node.unreached_slots() } else { Slots::default() }
-    }
-
     /// Whether the client has closed its connection during a wait that began at `since`.
     pub(super) fn has_left_since(&self, since: Instant) -> bool {
         self.server.node.has_client_left(self.connection.id, since)
     }
 
-    /// Whether an earlier request of this pipeline was refused, so that the client may resend it.
-    #[inline]
-    pub(super) fn is_after_refusal(&self) -> bool {
-        self.session.pipeline.failure().is_some() || self.outage.is_some() || self.has_refused_answer()
+    /// Whether a failed pipeline refuses a request that needs no leader.
+    #[cold]
+    pub(super) fn is_skipped(&self, spec: &Spec) -> bool {
+        // A retry of the refused request must find the same database and the same user.
+        self.session.pipeline.has_missed_change() || changes_standing(spec) || self.executes_change(spec)
     }
 
-    /// Whether one of the replies so far is a refusal by the node. Input that never pauses counts
-    /// as one pipeline only for the timeout of a request.
-    #[inline]
-    pub(super) fn has_refused_answer(&self) -> bool {
-        self.resend.has_refusal(|| self.server.timeouts.request())
-    }
-
-    /// Whether a request [changes the standing](changes_standing), by itself or as an `EXEC`.
-    pub(super) fn changes_standing(&self, spec: &Spec) -> bool {
-        changes_standing(spec) || (matches!(spec.run, Run::Exec) && self.session.has_queued(changes_standing))
+    /// Whether a request is the `EXEC` of a transaction that changes the connection's state.
+    pub(super) fn executes_change(&self, spec: &Spec) -> bool {
+        matches!(spec.run, Run::Exec) && self.session.has_queued_change()
     }
 
     /// Counts the error of a request, and returns its line.
@@ -155,12 +136,6 @@ impl ClientConnection<'_> {
         self.output.error(line.text());
     }
 
-    /// Replies with `line` to a program that has failed with `error`.
-    pub(super) fn reply_answer(&mut self, error: &Error, line: &ErrorLine) {
-        // `note_answer` has failed the pipeline for a transient error, maybe only for some slots.
-        if error.is_transient() { self.output.error(line.text()) } else { self.reply_error(line) }
-    }
-
     /// Looks for the end of the pipeline if something depends on it. It comes before the last
     /// replies are sent, so that the client's reaction to them is not taken for a part of it.
     #[inline(always)]
@@ -168,13 +143,15 @@ impl ClientConnection<'_> {
         if !self.has_input() {
             self.resend.note_drained();
         }
-        self.session.pipeline.note_batch(batch.len(), self.resend.is_long());
+        self.session.pipeline.note_batch(batch.len());
+        if self.session.pipeline.has_missed_change() {
+            return self.end_missed_change(batch);
+        }
         if self.resend.is_long() && (self.server.hold.is_on() || self.server.listener.is_stopping()) {
             // If the next piece were held or dropped, the client would resend this one, too.
             self.find_end(true);
         } else if self.resend.depends_on_end(&self.output) {
-            // The replies of healthy shards do not wait for the sake of a code.
-            self.find_end(self.outage.is_none() || batch.len() == 1);
+            self.find_end(true);
         } else if self.session.watched.has_failed() {
             self.find_end(false);
         } else {
@@ -182,10 +159,23 @@ impl ClientConnection<'_> {
         }
     }
 
+    /// Ends a batch after a refused change of state. If no input is left, the connection closes or
+    /// awaits a retry.
+    #[cold]
+    fn end_missed_change(&mut self, batch: &RequestBatch) {
+        if self.retry == Retry::Possible && self.output.count_refusals(RETRIED) == batch.len() {
+            self.retry = Retry::Awaited(digest(batch));
+        }
+        self.find_end(self.resend.depends_on_end(&self.output));
+        if self.session.pipeline.has_missed_change() {
+            self.retry = Retry::Impossible;
+        }
+    }
+
     /// Ends the failure of the pipeline if no input is left.
     #[inline]
     pub(super) fn end_failure(&mut self) {
-        if self.session.pipeline.failure().is_some() || self.outage.is_some() {
+        if self.session.pipeline.failure().is_some() {
             self.find_end(false);
         }
     }
@@ -214,12 +204,17 @@ impl ClientConnection<'_> {
         if self.has_input() {
             return self.close_if_endless();
         }
-        if self.session.pipeline.failure().is_some() || self.outage.is_some() {
-            self.resend.note_refusal();
-        }
         self.resend.note_silence(!silence.is_zero());
+        if self.session.pipeline.has_missed_change() && !matches!(self.retry, Retry::Awaited(_)) {
+            tracing::debug!(
+                target: "kvserver::resp::connection::failure",
+                peer = %self.connection.peer,
+                "client disconnected: a change of its connection's state was refused"
+            );
+            self.session.quit = true;
+            return;
+        }
         self.session.pipeline = Pipeline::Ready;
-        self.outage = None;
         self.session.forget_failed_watch();
     }
 
@@ -251,16 +246,8 @@ impl ClientConnection<'_> {
     /// Closes the connection if refused input has not paused within the timeout of a request. To
     /// serve it again would leave a hole.
     fn close_if_endless(&mut self) {
-        let since = match (&self.session.pipeline, &self.outage) {
-            (Pipeline::Failed(failure), _) => failure.since,
-            (_, None) => return,
-            (_, Some(outage)) if outage.slots.without(&self.unreached_slots()).is_empty() => time::now(),
-            (_, Some(outage)) => outage.since,
-        };
-        if let Some(outage) = &mut self.outage {
-            outage.since = since;
-        }
-        if time::now() > since + self.server.timeouts.request() {
+        let Pipeline::Failed(failure) = &self.session.pipeline else { return };
+        if time::now() > failure.since + self.server.timeouts.request() {
             tracing::warn!(
                 target: "kvserver::resp::connection::failure",
                 peer = %self.connection.peer,

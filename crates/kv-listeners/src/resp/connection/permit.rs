@@ -104,8 +104,7 @@ impl ClientConnection<'_> {
                 "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
             return Err(format!("ERR Can't execute '{}': {allowed}", spec.name).into());
         }
-        if self.is_after_refusal() && self.changes_standing(spec) {
-            // A retry of the refused request must find the same database and the same user.
+        if self.session.pipeline.failure().is_some() && self.is_skipped(spec) {
             return Err(Error::refused(Refusal::Skipped).into());
         }
         if spec.has(NO_AUTH) {

@@ -53,6 +53,8 @@ pub(super) struct Planned {
     pub(super) is_late: bool,
     /// The rights of the user have changed since the programs were permitted.
     pub(super) has_old_rights: bool,
+    /// One of the answers so far is a transient error.
+    pub(super) has_refusal: bool,
 }
 
 impl Planned {
@@ -71,6 +73,7 @@ impl Planned {
         self.local_bytes = 0;
         self.needs_review = false;
         self.has_old_rights = false;
+        self.has_refusal = false;
     }
 
     /// Makes the last reply that of a `SELECT` which has left the database `previous`.

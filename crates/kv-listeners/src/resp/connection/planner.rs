@@ -20,11 +20,11 @@ use kv_store::redis::{self, Local, Run, Spec, blocking};
 use kv_values::budget::SMALL_BYTES;
 
 use super::ClientConnection;
-use super::failure::changes_standing;
 use super::plan::{LATE, Planned, Series, Step};
 use crate::resp::decode::{Arguments, RequestBatch};
 use crate::resp::error_line::ErrorLine;
 use crate::resp::local::{self, Context, Replies, Taken};
+use crate::resp::pipeline::{changes_standing, changes_state};
 use crate::resp::reply::{Part, Transaction};
 
 /// What the requests of a series have in common.
@@ -201,8 +201,7 @@ impl ClientConnection<'_> {
         self.session.pipeline.note_line(&line);
         if let Some(spec) = redis::find(&words) {
             self.server.statistics.latencies.count_rejected(spec);
-            let is_change = self.changes_standing(spec) || matches!(spec.run, Run::Local(Local::Multi));
-            if is_change && line.is_transient() {
+            if line.is_transient() && (changes_state(spec) || self.executes_change(spec)) {
                 self.session.pipeline.miss_change();
             }
         }
@@ -286,9 +285,7 @@ impl ClientConnection<'_> {
                 planned.reply(&mut self.output, |out| {
                     local::execute(&mut Context { server, connection, session, out }, spec, words);
                 });
-                if changes_standing(spec) && self.session.pipeline.failure().is_some() {
-                    self.session.pipeline.miss_change();
-                } else if changes_standing(spec) && planned.len() == 0 {
+                if changes_standing(spec) && planned.len() == 0 {
                     self.resend.note_change();
                 }
                 match spec.run {
@@ -307,7 +304,7 @@ impl ClientConnection<'_> {
             Run::Watch => return Next::Watch(spec),
             Run::Exec => {
                 let began = time::recent();
-                let before = self.changes_standing(spec).then(|| Box::new(self.session.standing()));
+                let before = self.executes_change(spec).then(|| Box::new(self.session.standing()));
                 match self.session.take_transaction(self.server, self.connection, &self.memory.account) {
                     Ok(Taken { program, parts, mut shown, charge }) => {
                         self.note_wait(began);

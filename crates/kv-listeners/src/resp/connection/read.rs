@@ -36,6 +36,10 @@ impl ClientConnection<'_> {
             self.pause();
         }
         self.end_failure();
+        if self.session.quit {
+            self.end_after_replies()?;
+            return Err(Disconnected);
+        }
         if self.buffer.len() > before {
             return Ok(());
         }

@@ -57,7 +57,7 @@ impl ClientConnection<'_> {
                     self.output.append(std::mem::take(reply));
                     self.send_if_long(&mut sent);
                 }
-                Step::Select { previous, .. } if self.has_refused_answer() => self.undo_select(*previous),
+                Step::Select { previous, .. } if planned.has_refusal => self.undo_select(*previous),
                 Step::Select { reply, .. } => {
                     self.resend.note_change();
                     self.output.append(std::mem::take(reply));
@@ -65,7 +65,7 @@ impl ClientConnection<'_> {
                 Step::Node(series) => {
                     let own;
                     (own, answers) = answers.split_at(series.requests.len().min(answers.len()));
-                    self.count_answers(series.spec, own, took);
+                    planned.has_refusal |= self.count_answers(series.spec, own, took);
                     for answer in own {
                         self.encode_answer(batch, series, answer, took);
                         self.send_if_long(&mut sent);
@@ -95,8 +95,9 @@ impl ClientConnection<'_> {
     #[cold]
     fn undo_transaction(&mut self, before: Option<Box<Standing>>, answer: &Answer) {
         let Some(before) = before else { return };
+        let is_undone = before.is_whole_state;
         self.session.return_to(*before, self.connection);
-        if answer.as_ref().is_err_and(Error::is_transient) {
+        if !is_undone || answer.as_ref().is_err_and(Error::is_transient) {
             self.session.pipeline.miss_change();
         }
     }
@@ -121,16 +122,16 @@ impl ClientConnection<'_> {
         self.output = Output::new();
     }
 
-    /// Adds the answers to a series to the statistics, all at once.
-    fn count_answers(&mut self, spec: &Spec, answers: &[Answer], took: Sample) {
+    /// Adds the answers to a series to the statistics, all at once. Returns whether one of them is
+    /// a transient error.
+    fn count_answers(&mut self, spec: &Spec, answers: &[Answer], took: Sample) -> bool {
+        let mut has_refusal = false;
         let latencies = &self.server.statistics.latencies;
         let requests = answers.len() as u64;
         let mut answered = Answered { requests, calls: requests, hits: 0, misses: 0 };
         for answer in answers.iter().filter(|answer| matches!(answer, Ok(Reply::Error(_)) | Err(_))) {
             std::hint::cold_path();
-            if answer.as_ref().is_err_and(Error::is_transient) {
-                self.resend.note_refusal();
-            }
+            has_refusal |= answer.as_ref().is_err_and(Error::is_transient);
             if reply::is_refusal(answer) {
                 answered.calls -= 1;
                 latencies.count_rejected(spec);
@@ -149,6 +150,7 @@ impl ClientConnection<'_> {
         if answered.calls > 0 && spec.writes() {
             self.resend.forbid();
         }
+        has_refusal
     }
 
     /// Encodes the reply to the next request of a series.
@@ -160,7 +162,7 @@ impl ClientConnection<'_> {
             self.server.metrics.note_error(error);
             if let Some(line) = self.better_line(batch.request(request), error) {
                 self.undo_transaction(series.transaction.take().and_then(|it| it.before), answer);
-                return self.reply_answer(error, &line);
+                return self.reply_error(&line);
             }
         }
         match series.transaction.take() {

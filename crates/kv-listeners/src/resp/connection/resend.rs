@@ -11,7 +11,7 @@
 //! Counting every earlier write of the connection would be exact, but would end all retries on
 //! pooled connections.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use fiber_runtime::time;
 
@@ -19,7 +19,7 @@ use crate::resp::encode::{NOT_EXECUTED, Output};
 use crate::resp::pipeline::PAUSE;
 
 /// The codes of refusals after which a library may resend more than the refused command.
-const RETRIED: &[&str] = &["CLUSTERDOWN", "TRYAGAIN", "LOADING", "BUSY"];
+pub(super) const RETRIED: &[&str] = &["CLUSTERDOWN", "TRYAGAIN", "LOADING", "BUSY"];
 
 /// After these, redis-py's cluster client also resends what other shards have executed.
 pub(super) const RETRIED_AT_ALL_SHARDS: &[&str] = &["CLUSTERDOWN", "LOADING"];
@@ -38,8 +38,6 @@ pub(super) struct Resend {
     is_long: bool,
     /// Whether the node has answered a request of this pipeline.
     has_answers: bool,
-    /// When a request of this pipeline was last refused.
-    refused_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -78,7 +76,6 @@ impl Resend {
         if !continues {
             self.safety = Safety::Safe;
             self.has_answers = false;
-            self.refused_at = None;
         }
         self.is_long = is_long || (self.is_long && matches!(self.rest, Rest::Read));
         self.rest = Rest::Read;
@@ -99,9 +96,6 @@ impl Resend {
         if has_paused || (!self.is_long && self.safety != Safety::Unsafe) {
             self.rest = Rest::Ended;
         }
-        if has_paused || !self.is_long {
-            self.refused_at = None;
-        }
     }
 
     #[inline(always)]
@@ -115,17 +109,6 @@ impl Resend {
         if self.has_answers {
             self.forbid();
         }
-    }
-
-    /// Notes a refused request, which the client may send again.
-    pub(super) fn note_refusal(&mut self) {
-        self.refused_at = Some(time::now());
-    }
-
-    /// Whether a request of this pipeline was refused within the last `period`.
-    #[inline]
-    pub(super) fn has_refusal(&self, period: impl FnOnce() -> Duration) -> bool {
-        self.refused_at.is_some_and(|at| time::now() < at + period())
     }
 
     /// Notes a request that must not be sent again.

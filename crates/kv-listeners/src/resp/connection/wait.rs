@@ -133,13 +133,9 @@ impl ClientConnection<'_> {
             _ => None,
         };
         let program = || Program::Single(Call::clone(&call));
-        let admitted = match self.outage {
-            Some(_) => self.admit(&[program()], time::recent()).map(drop),
-            None => Ok(()),
-        };
-        if let Err(error) = admitted.and_then(|()| self.server.node.check_loaded()) {
+        if let Err(error) = self.server.node.check_loaded() {
             self.note_answer(&program(), Some(&error));
-            self.reply_answer(&error, &self.error_line(words, &error));
+            self.reply_error(&self.error_line(words, &error));
             return Ok(());
         }
         let account = self.memory.account.clone();
@@ -200,7 +196,7 @@ impl ClientConnection<'_> {
         }
         match &answer {
             Ok(reply) => self.output.reply(reply, self.session.version),
-            Err(error) => self.reply_answer(error, &self.error_line(words, error)),
+            Err(error) => self.reply_error(&self.error_line(words, error)),
         }
         if wait.has_taken() { self.send_taken(wait) } else { Ok(()) }
     }
@@ -235,7 +231,7 @@ impl ClientConnection<'_> {
     /// Waits for the invalidations that a batch has caused, so that they leave with its replies.
     #[inline(never)]
     pub(super) fn await_own_invalidations(&self, batch: &RequestBatch) {
-        let has_failed = self.session.pipeline.failure().is_some() || self.outage.is_some();
+        let has_failed = self.session.pipeline.failure().is_some();
         if has_failed || !self.session.needs_own_invalidations() || !batch.iter().any(may_write) {
             return;
         }

@@ -53,7 +53,7 @@ use super::client::Client;
 use super::decode::Arguments;
 use super::encode::{Output, Version};
 use super::error_line::ErrorLine;
-use super::pipeline::Pipeline;
+use super::pipeline::{Pipeline, changes_standing, changes_state};
 use super::ports::PortKind;
 use super::push::tracking::Tracking;
 use super::rdb_file::Save;
@@ -198,12 +198,13 @@ impl Session {
     }
 
     pub(super) fn standing(&self) -> Standing {
-        Standing { database: self.database, login: self.login.clone(), version: self.version }
+        let is_whole_state = !self.has_queued(|spec| changes_state(spec) && !changes_standing(spec));
+        Standing { database: self.database, login: self.login.clone(), version: self.version, is_whole_state }
     }
 
     /// Returns to an earlier database, user and protocol.
     pub(super) fn return_to(&mut self, standing: Standing, connection: &Connection<Client>) {
-        Standing { database: self.database, login: self.login, version: self.version } = standing;
+        Standing { database: self.database, login: self.login, version: self.version, .. } = standing;
         connection.data.note_login(&self.login);
         connection.data.shown.lock(|shown| shown.resp3 = self.version == Version::Three);
     }
@@ -312,12 +313,11 @@ pub(super) fn execute(context: &mut Context<'_>, spec: &'static Spec, words: Arg
         context.out.error("ERR internal error in a command, see the log of the node");
     }
     let took = fiber_runtime::time::now().saturating_duration_since(start);
-    context.server.statistics.note_call(
-        context.connection,
-        (spec, words),
-        took,
-        context.out.error_count() > errors,
-    );
+    let has_failed = context.out.error_count() > errors;
+    if has_failed && changes_state(spec) && context.session.pipeline.failure().is_some() {
+        context.session.pipeline.miss_change();
+    }
+    context.server.statistics.note_call(context.connection, (spec, words), took, has_failed);
 }
 
 fn answer(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {

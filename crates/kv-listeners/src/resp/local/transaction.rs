@@ -26,6 +26,7 @@ use crate::resp::client::Client;
 use crate::resp::decode::{Arguments, Kept};
 use crate::resp::encode::Output;
 use crate::resp::error_line::ErrorLine;
+use crate::resp::pipeline::changes_state;
 use crate::resp::reply::Part;
 use crate::resp::state::ServerState;
 
@@ -48,6 +49,10 @@ pub(super) struct Transaction {
     kept: Kept,
     /// One of the commands was refused: EXEC executes none of them.
     has_failed: bool,
+    /// The refusal was transient.
+    was_unavailable: bool,
+    /// One of the commands [changes the state](changes_state) of the connection.
+    has_change: bool,
     /// The database of the last `SELECT` among the commands.
     database: Option<u8>,
 }
@@ -75,6 +80,9 @@ pub(in crate::resp) struct Watching {
     /// The hashes of the keys whose WATCH has failed. A transaction with one of them is no other
     /// user of a pooled connection: its client may have overlooked the error.
     missed: BTreeSet<u64>,
+    /// A WATCH has got a transient error, which Redis would not have sent. No transaction runs
+    /// while one of its keys is missed.
+    was_unavailable: bool,
 }
 
 impl Watching {
@@ -106,6 +114,7 @@ impl Watching {
     /// Notes a WATCH that is answered with `line`, so that its keys may change unseen.
     pub(in crate::resp) fn fail(&mut self, words: Arguments<'_>, line: &ErrorLine) {
         self.has_failed = true;
+        self.was_unavailable |= line.is_transient();
         // A redirected client watches at another node.
         if matches!(line, ErrorLine::Moved(_)) {
             return;
@@ -129,12 +138,16 @@ impl Watching {
         self.has_failed
     }
 
+    fn lacks_refused_key(&self) -> bool {
+        self.was_unavailable && !self.missed.is_empty()
+    }
+
     /// Returns the keys, or the error for an EXEC of the `queued` commands.
     fn into_keys<'a>(
         self,
         mut queued: impl Iterator<Item = Arguments<'a>>,
     ) -> Result<Vec<Watched>, &'static str> {
-        if self.has_failed || queued.any(|words| self.has_missed_key_of(words)) {
+        if self.has_failed || self.lacks_refused_key() || queued.any(|words| self.has_missed_key_of(words)) {
             return Err("EXECABORT Transaction discarded because WATCH has failed.");
         }
         Ok(self
@@ -207,6 +220,11 @@ impl Session {
         self.transaction.iter().flat_map(|it| &it.queued).any(|(spec, _)| fits(spec))
     }
 
+    /// Whether the open transaction would [change the state](changes_state) of the connection.
+    pub(in crate::resp) fn has_queued_change(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|it| it.has_change)
+    }
+
     /// Keeps a command for EXEC. All of them together take at most `limit` bytes.
     pub(in crate::resp) fn queue(
         &mut self,
@@ -220,6 +238,7 @@ impl Session {
             let number = redis::parse_integer(words.get(1)).and_then(|number| u8::try_from(number).ok());
             transaction.database = number.filter(|number| *number < databases).or(transaction.database);
         }
+        transaction.has_change |= changes_state(spec);
         if transaction.has_failed {
             // It will not be executed, so nothing is kept.
             return Ok(());
@@ -250,8 +269,10 @@ impl Session {
     /// A command was refused: if it belongs to a transaction, EXEC will execute nothing.
     pub(in crate::resp) fn fail_transaction(&mut self) {
         if let Some(transaction) = &mut self.transaction {
-            *transaction =
-                Transaction { has_failed: true, database: transaction.database, ..Transaction::default() };
+            transaction.has_failed = true;
+            transaction.was_unavailable |= self.pipeline.failure().is_some();
+            transaction.queued = Vec::new();
+            transaction.kept = Kept::default();
         }
     }
 
@@ -268,6 +289,9 @@ impl Session {
     ) -> Result<Taken, &'static str> {
         let transaction = self.transaction.take().ok_or("ERR EXEC without MULTI")?;
         let watched = std::mem::take(&mut self.watched);
+        if transaction.has_change && (transaction.was_unavailable || watched.lacks_refused_key()) {
+            self.pipeline.miss_change();
+        }
         if transaction.has_failed {
             return Err(DISCARDED);
         }
