@@ -45,6 +45,10 @@ pub(crate) struct Arguments {
     /// Exit with 0 after a warning, instead of 4
     #[arg(long, global = true)]
     pub(crate) accept_warnings: bool,
+    /// Read the keys and values among the arguments with the escapes that `scan` and `watch` print
+    /// into a pipe: \\, \t, \n, \r and \x00 to \xff
+    #[arg(long, global = true)]
+    pub(crate) escaped: bool,
     /// Timeout of the whole operation, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 5000, global = true,
           value_parser = clap::value_parser!(u64).range(1..=600_000))]
@@ -167,6 +171,9 @@ pub(crate) enum Command {
         delta: i64,
     },
     /// List keys that begin with a prefix, with the values of strings
+    ///
+    /// A line has the key, a tab and the value. In a pipe, backslashes, control characters and
+    /// bytes that are not UTF-8 are escaped. --escaped reads such a key back.
     Scan {
         /// The prefix; all keys without it
         #[arg(default_value = "")]
@@ -241,8 +248,9 @@ pub(crate) enum Command {
     },
     /// Read commands from a prompt with a history, or one a line from standard input
     ///
-    /// The commands are those of kvctl, with quotes as in a shell. Lines that begin with a blank do
-    /// not get into the history, which is in ~/.kvctl_history. `quit` and Ctrl-D exit the prompt.
+    /// The commands are those of kvctl, with quotes as in a shell. The history is in
+    /// ~/.kvctl_history, without the lines that begin with a blank, have a login or are no command.
+    /// `quit` and Ctrl-D exit the prompt.
     Prompt,
     /// Show or change the members of the cluster
     Member {
@@ -277,9 +285,9 @@ pub(crate) enum Command {
     },
     /// Restore a backup, or an archive as of a moment, into an empty cluster
     ///
-    /// The source is verified first. If it is damaged, nothing is written. Each key appears whole,
-    /// in one step. Without --force, a key that the cluster has stays as it is: if its value
-    /// differs, the key is named, and the exit status is 4.
+    /// The source is verified first. If it is damaged, nothing is written. The ACL users come
+    /// before the keys, and each key appears whole, in one step. Without --force, a key that the
+    /// cluster has stays as it is: if its value differs, the key is named, and the exit status is 4.
     ///
     /// With --database, the keys go into that database, beside the keys that the cluster has.
     #[command(after_help = restore::EXAMPLES)]
@@ -293,7 +301,8 @@ pub(crate) enum Command {
     ///
     /// The source is checked first. If it is damaged, or has keys that the cluster cannot hold,
     /// such as those of modules, nothing is written. Without --follow, the import fails if the
-    /// source changes meanwhile.
+    /// source changes meanwhile. A running server's ACL users are copied before its keys; a file
+    /// has none.
     Import {
         /// An RDB file such as dump.rdb, an append-only file, a directory such as appendonlydir or
         /// its manifest, - for standard input, or a running server:
@@ -319,6 +328,8 @@ pub(crate) enum Command {
         accept_changes: bool,
         #[command(flatten)]
         flags: kv_transfer::load::LoadFlags,
+        #[command(flatten)]
+        users: kv_transfer::users::UserFlags,
         #[command(flatten)]
         redis_tls: kv_transfer::redis::TlsFiles,
         #[command(flatten)]

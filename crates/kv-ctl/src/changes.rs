@@ -1,6 +1,7 @@
 //! `kvctl changes`: prints the stream of `CHANGES` as JSON lines, and keeps its cursor in a file.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -35,6 +36,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// How often a pipe is checked while it has unread lines.
 const PIPE_PERIOD: Timespec = Timespec { tv_sec: 0, tv_nsec: 1_000_000 };
+
+/// A longer file is refused. A cursor has about 100 bytes for each shard.
+const MAX_CURSOR_BYTES: u64 = 1 << 20;
 
 const ADVICE: &str = ". Begin again without the old cursor file: --from copy prints all keys first, and --from oldest what is kept";
 
@@ -151,8 +155,12 @@ fn await_empty_pipe() -> bool {
 
 /// `None` if there is no such file.
 fn read_cursor(file: &Path) -> Result<Option<String>, CtlError> {
-    match std::fs::read_to_string(file) {
-        Ok(text) => match text.trim_start_matches('\u{feff}').trim() {
+    let mut text = String::new();
+    match File::open(file).and_then(|it| it.take(MAX_CURSOR_BYTES + 1).read_to_string(&mut text)) {
+        Ok(bytes) if bytes as u64 > MAX_CURSOR_BYTES => {
+            Err(unusable("read", file, &io::Error::other("it is too long for a cursor")))
+        }
+        Ok(_) => match text.trim_start_matches('\u{feff}').trim() {
             "" => Err(unusable("read", file, &io::Error::other("it is empty: remove it to begin again"))),
             cursor => Ok(Some(cursor.to_owned())),
         },

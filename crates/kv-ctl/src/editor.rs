@@ -1,5 +1,6 @@
 //! Reads lines from a terminal with rustyline, and gives it the history and the completions.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -19,14 +20,22 @@ pub(crate) struct Editor {
     lines: rustyline::Editor<Names, MemHistory>,
     /// rustyline's own file history would change the mode of a link's target, such as `/dev/null`.
     file: Option<PathBuf>,
+    /// The lines of the file.
+    saved: VecDeque<String>,
+    may_save: fn(&str) -> bool,
 }
 
 impl Editor {
     /// Tab completes `names`. The history continues in `file`, if it can be read and written.
+    /// That file keeps only the lines that `may_save` accepts.
     ///
     /// # Errors
     /// The errors of the terminal.
-    pub(crate) fn new(names: Vec<String>, file: Option<PathBuf>) -> rustyline::Result<Editor> {
+    pub(crate) fn new(
+        names: Vec<String>,
+        file: Option<PathBuf>,
+        may_save: fn(&str) -> bool,
+    ) -> rustyline::Result<Editor> {
         let config = Config::builder().max_history_size(HISTORY)?.history_ignore_space(true);
         let config = config.completion_type(CompletionType::List).completion_show_all_if_ambiguous(true);
         // Each line of a pasted text is a command.
@@ -39,7 +48,8 @@ impl Editor {
         for line in bytes.split(|byte| *byte == b'\n').filter_map(|line| std::str::from_utf8(line).ok()) {
             lines.add_history_entry(line)?;
         }
-        Ok(Editor { lines, file })
+        let saved = lines.history().into_iter().filter(|line| may_save(line)).cloned().collect();
+        Ok(Editor { lines, file, saved, may_save })
     }
 
     /// Reads a line, or `None` after Ctrl-D. Ctrl-C discards the line, and so does input that is
@@ -58,10 +68,15 @@ impl Editor {
             line => line?,
         };
         if self.lines.add_history_entry(&line)?
+            && (self.may_save)(&line)
             && let Some(file) = &self.file
         {
+            if self.saved.len() == HISTORY {
+                self.saved.pop_front();
+            }
+            self.saved.push_back(line.clone());
             // A prompt works without a history, too. Only its owner may read the values in it.
-            let text: String = self.lines.history().into_iter().flat_map(|line| [line, "\n"]).collect();
+            let text: String = self.saved.iter().flat_map(|line| [line, "\n"]).collect();
             let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(file);
             let _ = file.and_then(|mut file| file.write_all(text.as_bytes()));
         }

@@ -13,6 +13,7 @@ mod credentials;
 mod database;
 mod editor;
 mod endpoints;
+mod field;
 mod health;
 mod help;
 mod hot_keys;
@@ -51,6 +52,7 @@ use kv_store::acl::record;
 use kv_transfer::load::{LoadFlags, Policy};
 use kv_transfer::restore::run_one;
 use kv_transfer::terminal::take_warning;
+use kv_transfer::users::Access;
 use kv_transfer::{backup, export, follow, import, redis, say, scan};
 
 use arguments::{Arguments, Command};
@@ -168,6 +170,8 @@ impl From<ClerkError> for CtlError {
 /// The nodes of a cluster, and how to talk about them.
 struct Session {
     clerk: RuntimeClerk,
+    /// What the clerk is made from.
+    access: Access,
     endpoints: Vec<Endpoint>,
     output: Output,
     timeout: Duration,
@@ -177,6 +181,8 @@ struct Session {
     is_default: bool,
     /// Commands come from `kvctl prompt`.
     is_prompt: bool,
+    /// The keys and values among the arguments have escapes.
+    is_escaped: bool,
 }
 
 impl Session {
@@ -205,12 +211,15 @@ impl Session {
         let config = ClerkConfig { timeout, ..ClerkConfig::default() };
         let credentials = arguments.login.load(conf.as_ref()).map_err(CtlError::Start)?;
         let found = addresses(&endpoints).map_err(CtlError::Start)?;
+        let access = Access { endpoints: found, config, tls, credentials };
+        let Access { endpoints: found, config, tls, credentials } = access.clone();
         let clerk = kv_process::runtime::start_for_clerk()
             .and_then(|runtime| RuntimeClerk::new(runtime, found, config, tls, credentials))
             .map_err(|error| CtlError::Start(format!("cannot start the client: {error}")))?;
         let is_prompt = matches!(arguments.command, Command::Prompt);
         let database = arguments.database;
-        Ok(Session { clerk, endpoints, output, timeout, database, is_default, is_prompt })
+        let is_escaped = arguments.escaped;
+        Ok(Session { clerk, access, endpoints, output, timeout, database, is_default, is_prompt, is_escaped })
     }
 
     /// Names the mistake if no node answers because the ports are those for other clients.
@@ -225,35 +234,38 @@ impl Session {
     fn run(&self, command: &Command) -> Result<u8, CtlError> {
         let Session { clerk, endpoints, output, .. } = self;
         let database = Database { clerk, number: self.database.unwrap_or(0) };
-        let bytes = |text: &String| Bytes::copy_from_slice(text.as_bytes());
+        let bytes = |text: &String| match self.is_escaped {
+            true => field::unescaped(text).map_err(CtlError::Usage),
+            false => Ok(Bytes::copy_from_slice(text.as_bytes())),
+        };
         match command {
             _ if self.is_prompt && command.reads_standard_input() && !std::io::stdin().is_terminal() => {
                 Err(CtlError::Usage("standard input has the commands of the prompt: name a file".to_owned()))
             }
             Command::Get { key, read_mode } => {
-                let value = database.get(bytes(key), read_mode.unwrap_or_default())?;
+                let value = database.get(bytes(key)?, read_mode.unwrap_or_default())?;
                 output.value(key, value.as_ref());
                 Ok(if value.is_some() { OK } else { FAILED })
             }
             Command::Put { key, value, from, ttl } => {
                 let value = match from {
                     Some(file) => read_value(file).map_err(CtlError::Start)?,
-                    None => bytes(value.as_ref().expect("clap demands the value")),
+                    None => bytes(value.as_ref().expect("clap demands the value"))?,
                 };
-                let revision = database.put(bytes(key), value, *ttl)?;
+                let revision = database.put(bytes(key)?, value, *ttl)?;
                 output.done(key, "revision", revision);
                 Ok(OK)
             }
             Command::Expire { key, time } => {
-                let is_there = database.integer(Operation::expire(bytes(key), *time))? == 1;
+                let is_there = database.integer(Operation::expire(bytes(key)?, *time))? == 1;
                 Ok(output.is_set(key, is_there, "no such key"))
             }
             Command::Persist { key } => {
-                let had_ttl = database.integer(Operation::persist(bytes(key)))? == 1;
+                let had_ttl = database.integer(Operation::persist(bytes(key)?))? == 1;
                 Ok(output.is_set(key, had_ttl, "this key does not exist or has no TTL"))
             }
             Command::Ttl { key } => {
-                let lifetime = database.time_to_live(bytes(key))?;
+                let lifetime = database.time_to_live(bytes(key)?)?;
                 output.lifetime(key, lifetime);
                 Ok(if lifetime == Lifetime::Missing { FAILED } else { OK })
             }
@@ -276,21 +288,21 @@ impl Session {
             )),
             Command::Watch { key, prefix, from } => {
                 let watch = match (key, prefix) {
-                    (Some(key), _) => Watch::key(bytes(key)),
+                    (Some(key), _) => Watch::key(bytes(key)?),
                     (None, prefix) => {
-                        Watch::prefix(bytes(prefix.as_ref().expect("clap demands one of them")))
+                        Watch::prefix(bytes(prefix.as_ref().expect("clap demands one of them"))?)
                     }
                 };
                 watch::show(self, watch, *from)
             }
             Command::Changes(changes) => changes.run(self),
             Command::Append { key, value } => {
-                let length = database.append(bytes(key), bytes(value))?;
+                let length = database.append(bytes(key)?, bytes(value)?)?;
                 output.length(key, length);
                 Ok(OK)
             }
             Command::Delete { keys } => {
-                let count = database.delete(keys.iter().map(bytes).collect())?;
+                let count = database.delete(keys.iter().map(bytes).collect::<Result<_, _>>()?)?;
                 output.deleted(count);
                 Ok(OK)
             }
@@ -300,17 +312,17 @@ impl Session {
                     None => (expected.as_ref(), value.as_ref().expect("clap demands the value")),
                 };
                 let (swapped, current) =
-                    database.compare_and_swap(bytes(key), expected.map(bytes), bytes(value))?;
+                    database.compare_and_swap(bytes(key)?, expected.map(bytes).transpose()?, bytes(value)?)?;
                 output.swapped(key, swapped, current.as_ref());
                 Ok(if swapped { OK } else { FAILED })
             }
             Command::Incr { key, delta } => {
-                let value = database.increment(bytes(key), *delta)?;
+                let value = database.increment(bytes(key)?, *delta)?;
                 output.integer(key, value);
                 Ok(OK)
             }
             Command::Scan { prefix, limit, keys_only } => {
-                let page = database.scan(bytes(prefix), limit.unwrap_or(SCAN_KEYS), !keys_only)?;
+                let page = database.scan(bytes(prefix)?, limit.unwrap_or(SCAN_KEYS), !keys_only)?;
                 output.entries(&page.entries, page.more);
                 Ok(if page.more && limit.is_none() { FAILED } else { OK })
             }
@@ -336,10 +348,14 @@ impl Session {
             }
             Command::Restore(restore) => restore.run(self),
             Command::Archive { action } => action.run(self),
-            Command::Import { source, force, skip_others, one_node, accept_changes, flags, redis_tls, live } => {
+            Command::Import { source, force, skip_others, one_node, accept_changes, flags, users, redis_tls, live } => {
                 if (source.is_none() || live.follow || live.take_over) && *flags != LoadFlags::default() {
                     let message = "--keep-existing, --partial, --evict and --left-out do not apply to a server that is followed";
                     return Err(CtlError::Usage(message.to_owned()));
+                }
+                let url = source.as_ref().and_then(|it| it.to_str()).filter(|text| redis::ServerAddress::is_url(text));
+                if users.users && (url.is_none() || live.take_over) {
+                    return Err(CtlError::Usage("--users applies only to a copy of a running server".to_owned()));
                 }
                 let Some(source) = source else {
                     let force = *force;
@@ -350,7 +366,6 @@ impl Session {
                     done.map_err(CtlError::Start)?;
                     return Ok(OK);
                 };
-                let url = source.to_str().filter(|text| redis::ServerAddress::is_url(text));
                 let address = url.map(|url| redis::ServerAddress::read(url, redis_tls)).transpose();
                 let address = address.map_err(CtlError::Usage)?;
                 if live.follow || live.take_over {
@@ -363,6 +378,7 @@ impl Session {
                         skips_others: *skip_others,
                         is_one_node: *one_node,
                         live: live.clone(),
+                        users: *users,
                     };
                     return self.follow(import, redis_tls);
                 }
@@ -375,7 +391,7 @@ impl Session {
                     flags: flags.clone(),
                 };
                 let imported = match address {
-                    Some(address) => scan::import_server(clerk, address, *one_node, policy),
+                    Some(address) => scan::import_server(clerk, self.access.clone(), address, *one_node, policy, *users),
                     None => import::import_files(clerk, source, policy),
                 };
                 let mut imported = imported.map_err(CtlError::Start)?;
@@ -416,7 +432,8 @@ impl Session {
     /// `import --follow` and `import --take-over`.
     fn follow(&self, import: follow::Import, tls: &redis::TlsFiles) -> Result<u8, CtlError> {
         if import.live.follow {
-            self.clerk.run(move |clerk| follow::follow(clerk, &import)).map_err(CtlError::Start)?;
+            let access = self.access.clone();
+            self.clerk.run(move |clerk| follow::follow(clerk, &access, &import)).map_err(CtlError::Start)?;
             return Ok(OK);
         }
         let node = match &import.live.announce {

@@ -1,8 +1,8 @@
 //! What `kvctl` prints: text for people, JSON for programs.
 //!
-//! A pipe or a file gets keys and values byte for byte. A terminal gets them quoted if they are not
-//! printable, and never gets a control character. It gets a sentence where a pipe gets a bare
-//! count or time.
+//! A pipe or a file gets the value of `get` byte for byte, and all other keys and values as escaped
+//! [fields](field). A terminal gets them quoted if they are not printable, and never gets a control
+//! character. It gets a sentence where a pipe gets a bare count or time.
 
 use std::borrow::Cow;
 use std::io::{self, IsTerminal as _};
@@ -20,7 +20,10 @@ use kv_transfer::terminal::{self, quoted};
 use kv_transfer::{files, note, say, warning};
 use serde_json::{Map, Value, json};
 
-use crate::{causes, table};
+use crate::{causes, field, table};
+
+/// The line of a reply without a value.
+const NO_KEY: &[u8] = b"(no such key)";
 
 /// Prints results in one of the two forms.
 #[derive(Clone, Copy)]
@@ -62,7 +65,8 @@ impl Output {
             self.line(Value::Object(object).to_string().as_bytes());
         } else {
             match value {
-                Some(value) => self.line(&self.data(value)),
+                Some(value) if self.is_terminal => self.line(&self.data(value)),
+                Some(value) => self.line(value),
                 None => say!("kvctl: no such key: {}", quoted(key.as_bytes())),
             }
         }
@@ -148,10 +152,11 @@ impl Output {
         }
         for reply in replies {
             match reply {
+                Reply::Bulk(value) if value == NO_KEY && !self.is_terminal => self.line(br"\x28no such key)"),
                 Reply::Bulk(value) => self.line(&self.data(value)),
-                Reply::Status(text) => self.line(text.as_bytes()),
+                Reply::Status(text) => self.line(&self.data(text.as_bytes())),
                 Reply::Integer(number) => self.line(number.to_string().as_bytes()),
-                Reply::Null => self.line(b"(no such key)"),
+                Reply::Null => self.line(NO_KEY),
                 other => self.line(reply_json(other).to_string().as_bytes()),
             }
         }
@@ -266,7 +271,7 @@ impl Output {
     /// What an import or a restore has written and left out. Its sentence begins with `verb`.
     /// Returns the exit status.
     pub(crate) fn loaded(&self, verb: &str, loaded: &Loaded) -> u8 {
-        let Loaded { keys, left_out, names, replaced, trimmed, settings, notes, warnings, shortfalls } =
+        let Loaded { keys, users, left_out, names, replaced, trimmed, settings, notes, warnings, shortfalls } =
             loaded;
         notes.iter().for_each(|note| note!("{note}"));
         warnings.iter().for_each(|warning| warning!("{warning}"));
@@ -274,6 +279,7 @@ impl Output {
             let names = names.iter().map(|(reason, names)| (reason.clone(), names_json(names)));
             let report = json!({
                 "keys": keys,
+                "users": users,
                 "left_out": left_out,
                 "left_out_names": Map::from_iter(names),
                 "trimmed": trimmed.0,
@@ -300,6 +306,9 @@ impl Output {
                 show_names(*count, names);
             }
             let done = verb.to_lowercase();
+            if *users > 0 {
+                say!("kvctl: {done} {}", amount(*users as u64, "user"));
+            }
             settings.iter().for_each(|(name, value)| say!("kvctl: {done} the setting {name} \"{value}\""));
             self.result(keys, &format!("{verb} {}.", amount(*keys, "key")));
         }
@@ -362,8 +371,8 @@ impl Output {
     }
 
     /// Returns a key or a value as it is printed.
-    fn data<'a>(&self, data: &'a [u8]) -> Cow<'a, [u8]> {
-        if self.is_terminal { quoted(data).into_bytes().into() } else { data.into() }
+    pub(crate) fn data(&self, data: &[u8]) -> Vec<u8> {
+        if self.is_terminal { quoted(data) } else { field::escaped(data) }.into_bytes()
     }
 
     /// Returns lines as they are printed. JSON and the texts of nodes may have control characters.

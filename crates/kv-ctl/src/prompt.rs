@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStringExt as _;
 
+use bytes::Bytes;
 use clap::{CommandFactory as _, Parser};
 use kv_transfer::terminal::{output_failure, take_warning};
 
@@ -46,7 +47,7 @@ pub(crate) fn run(session: &Session) -> Result<u8, CtlError> {
     }
     let names = Line::command().get_subcommands().map(|command| command.get_name().to_owned()).collect();
     let history = std::env::home_dir().map(|home| home.join(".kvctl_history"));
-    let mut editor = Editor::new(names, history).map_err(failed)?;
+    let mut editor = Editor::new(names, history, has_no_login).map_err(failed)?;
     while let Some(line) = editor.read("kvctl> ").map_err(failed)? {
         if execute(session, line.as_bytes()).is_none() {
             break;
@@ -55,6 +56,27 @@ pub(crate) fn run(session: &Session) -> Result<u8, CtlError> {
     // A person has read them.
     take_warning();
     Ok(OK)
+}
+
+/// Whether a line is known to have no login. A line that is no command may have anything, such as
+/// `AUTH PASSWORD`, and so may a comment.
+fn has_no_login(line: &str) -> bool {
+    let words = words(line.as_bytes()).unwrap_or_default();
+    let has_login = |word: &Bytes| {
+        let word = String::from_utf8_lossy(word);
+        word.split_once("://").is_some_and(|(_, rest)| rest.contains(['@', '?']))
+    };
+    let arguments = words.iter().map(|word| OsString::from_vec(word.to_vec()));
+    match parse::<Line>(Line::command(), arguments.collect()) {
+        // Several of their arguments take a login, and a mistyped URL passes for a file.
+        Ok((Line { command: Command::Import { .. } | Command::Export { .. } }, _))
+            if words.iter().any(|word| word.contains(&b'@') || word.starts_with(b"--sentinel-login")) =>
+        {
+            false
+        }
+        Ok(_) => !words.iter().any(has_login),
+        Err(_) => false,
+    }
 }
 
 fn failed(error: impl std::fmt::Display) -> CtlError {
@@ -85,4 +107,33 @@ fn execute(session: &Session, line: &[u8]) -> Option<u8> {
         Ok((line, _)) => report(&session.output, session.run(&line.command)),
         Err(error) => show_usage(&error).min(FAILED),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_history_keeps_no_login() {
+        for line in ["GET user@example.org", "import redis://host:6379 --follow", "put page https://a/b"] {
+            assert!(has_no_login(line), "{line}");
+        }
+        for line in [
+            "import redis://:secret@host",
+            "import 'redis://me:se cret@host'",
+            "import redis:/:secret@host",
+            "import redis://host --take-over --announce me:secret@node:1",
+            "import redis://host --follow --sentinel-login=secret",
+            "export --fail-back redis://host --sentinel-login secret",
+            "improt redis://:secret@host",
+            "import \"redis://:secret@host",
+            "put dsn postgres://me:secret@host",
+            "restore s3://key:secret@bucket/name",
+            "AUTH secret",
+            "acl setuser app >secret",
+            "# secret",
+        ] {
+            assert!(!has_no_login(line), "{line}");
+        }
+    }
 }

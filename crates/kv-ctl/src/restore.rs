@@ -17,7 +17,7 @@ const MAX_SKEW_MS: u64 = 60_000;
 
 pub(crate) const EXAMPLES: &str = "Examples:\n  \
     kvctl restore monday.backup\n  \
-    kvctl restore s3://bucket/moon --at latest --users\n  \
+    kvctl restore s3://bucket/moon --at latest\n  \
     kvctl restore s3://bucket/moon --at '2026-12-29 14:30 UTC'\n  \
     kvctl restore /var/lib/kvserver/archive --at '10 minutes ago' --match 'user:*'\n  \
     kvctl restore /var/lib/kvserver/archive --at '10 minutes ago' --match queue --prefix old:";
@@ -46,7 +46,7 @@ impl Restore {
         let mut job = self.job.clone();
         // The database of a prompt is that of its commands on single keys.
         job.selection.database = session.database.filter(|_| !session.is_prompt);
-        if job.users && !job.selection.is_whole() {
+        if job.users.users && !job.selection.is_whole() {
             return Err(CtlError::Usage("--database cannot be used with --users".to_owned()));
         }
         let file_time_ms = self.file_time_ms().map_err(|message| CtlError::Usage(message.to_owned()))?;
@@ -57,7 +57,8 @@ impl Restore {
         let sources = self.open(file_time_ms).map_err(CtlError::Start)?;
         let has_keys =
             accepts_keys && job.selection.is_whole() && !backup::is_empty(clerk, None).unwrap_or(false);
-        let loaded = clerk.run(move |clerk| job.run(clerk, &sources, has_keys));
+        let access = session.access.clone();
+        let loaded = clerk.run(move |clerk| job.run(clerk, &access, &sources, has_keys));
         let verb = if self.job.dry_run { "Would restore" } else { "Restored" };
         Ok(session.output.loaded(verb, &loaded.map_err(CtlError::Start)?))
     }

@@ -55,8 +55,10 @@ impl Output {
             return Ok(());
         }
         self.write(b"\nrequests/s  hot key")?;
-        let line = |(key, requests): &(Vec<u8>, u64)| format!("{requests:<10}  {}", terminal::quoted(key));
-        hot_keys.iter().try_for_each(|key| self.write(line(key).as_bytes()))
+        let line = |(key, requests): &(Vec<u8>, u64)| {
+            [format!("{requests:<10}  ").into_bytes(), self.data(key)].concat()
+        };
+        hot_keys.iter().try_for_each(|key| self.write(&line(key)))
     }
 
     /// Prints each shard. The JSON object is that of the given nodes, and has all shards in

@@ -1,5 +1,7 @@
 //! Lays out tables of text.
 
+use kv_process::logging::escaped;
+
 /// Blanks between two columns.
 const GAP: &str = "  ";
 
@@ -10,6 +12,9 @@ pub(crate) fn lines<const COLUMNS: usize>(
     optional: &[&str],
     width: Option<usize>,
 ) -> Vec<String> {
+    // A cell may have the text of a node, which must not begin another line.
+    let rows =
+        Vec::from_iter(rows.iter().map(|row| row.each_ref().map(|cell| escaped(cell.as_bytes(), &[]))));
     let widest = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
     let mut columns: Vec<(usize, usize)> = (0..COLUMNS).map(|column| (column, widest(column))).collect();
     let mut hidden = Vec::new();

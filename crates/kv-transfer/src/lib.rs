@@ -50,3 +50,4 @@ pub mod restore;
 pub mod scan;
 mod servers;
 pub mod terminal;
+pub mod users;

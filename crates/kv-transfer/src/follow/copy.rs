@@ -22,6 +22,7 @@ use crate::import::{check_part, load_part, read};
 use crate::load::{Loader, Policy, Preflight, counted, write_shared};
 use crate::redis::{Connection, ServerAddress, typed};
 use crate::servers::{CLIENT_BYTES, Info};
+use crate::users::Replacement;
 
 /// How often a file is asked for whose transfer breaks off.
 const ATTEMPTS: u32 = 3;
@@ -89,6 +90,7 @@ pub(super) fn make<'scope>(
     relays: &'scope [Relay],
     records: &[Option<Source>],
     import: &Import,
+    users: Option<Replacement>,
 ) -> Result<Source, String> {
     // The commands of the store take numbers of 63 bits.
     let copy = fiber_runtime::random() >> 1;
@@ -100,7 +102,7 @@ pub(super) fn make<'scope>(
             let times = || frozen.iter().flatten().map(|record| record.frozen_ms);
             say!("kvctl: copying {}", import.address);
             let files = receive_all(scope, origin, store, relays, times().max().unwrap_or(0))?;
-            Ok((check(store, relays, &files, times().min().unwrap_or(0), import)?, files))
+            Ok((check(store, relays, &files, times().min().unwrap_or(0), import, users)?, files))
         });
     let (Checked { mut loader, links, libraries }, files) = checked.inspect_err(|_| {
         for shard in (0..store.shards()).filter(|shard| former(*shard).is_none()) {
@@ -128,6 +130,9 @@ pub(super) fn make<'scope>(
     }
     let loaded = loader.finish()?;
     loaded.left_out.iter().for_each(|(reason, count)| say!("kvctl: left out: {}", counted(*count, reason)));
+    if loaded.users > 0 {
+        say!("kvctl: the users are copied");
+    }
     say!("kvctl: {}", counted(loaded.keys, "copied"));
     let records = store.step_each(|_| Step::Stream { copy, links: links.clone() })?;
     records.into_iter().flatten().next().ok_or_else(|| "the record is gone".to_owned())
@@ -200,9 +205,11 @@ fn check<'a>(
     files: &[(File, Position)],
     frozen_ms: u64,
     import: &Import,
+    users: Option<Replacement>,
 ) -> Result<Checked<'a>, String> {
     let mut preflight = Preflight::begin(store.clerk)?;
     preflight.freeze_at(frozen_ms);
+    preflight.users(users);
     let mut links = Vec::new();
     for (relay, (file, Position { id, offset })) in relays.iter().zip(files) {
         let refused_before = preflight.refused_keys();

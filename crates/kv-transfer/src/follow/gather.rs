@@ -78,7 +78,16 @@ pub(super) fn gather(
         );
     }
     Ok(Gathered {
-        facts: Facts { streams, is_followed, moving_slots, paused, sentinels: found, left_out, replica },
+        facts: Facts {
+            streams,
+            is_followed,
+            moving_slots,
+            paused,
+            sentinels: found,
+            left_out,
+            users_refusal: None,
+            replica,
+        },
         masters,
         replicas,
         sentinels,

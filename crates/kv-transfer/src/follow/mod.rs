@@ -33,6 +33,7 @@ use kv_protocol::source::{Phase, Source, Step, WayBack, WayBackStep};
 
 use crate::progress::Progress;
 use crate::redis::{STACK_BYTES, ServerAddress};
+use crate::users::{self, Access, Present, Replacement, UserFlags};
 pub use fail_back::fail_back;
 use link::Relay;
 pub use master::receive_file;
@@ -76,7 +77,7 @@ pub struct Live {
     #[arg(long, requires = "take_over", conflicts_with_all = ["follow", "detach", "finish"])]
     pub dry_run: bool,
     /// The node that the old server is to follow, as that server reaches it: HOST:PORT, or a URL
-    /// with a login [default: the leader]
+    /// with a login [default: the leader, with the login of the source]
     #[arg(long, value_name = "NODE", requires = "take_over", conflicts_with_all = ["follow", "detach", "finish"])]
     pub announce: Option<String>,
     /// Leave the writers of the old server paused, and do not make it a replica. A Redis Cluster
@@ -100,6 +101,7 @@ pub struct Import {
     pub skips_others: bool,
     pub is_one_node: bool,
     pub live: Live,
+    pub users: UserFlags,
 }
 
 /// Why a step with a server has failed.
@@ -120,30 +122,48 @@ impl Fault {
 ///
 /// # Errors
 /// Why it cannot go on. The store keeps its keys.
-pub fn follow(clerk: &Clerk, import: &Import) -> Result<(), String> {
+pub fn follow(clerk: &Clerk, access: &Access, import: &Import) -> Result<(), String> {
     with_large_stack(|| {
         let origin = Origin::find(import)?;
-        let store = Store::open(clerk)?;
-        let records = store.look()?;
+        let records = Store::open(clerk)?.look()?;
         let resumed = common(&records).filter(|_| !import.force);
-        let relays = match &resumed {
-            Some(source) => Relay::resume_all(source),
-            None => copy::prepare(&origin, &store, &records, import)?,
+        let users = match resumed {
+            Some(_) => None,
+            None => users::plan_import(clerk, &origin.addresses()?, import.users)
+                .map_err(|problem| format!("nothing is written, because {problem}"))?,
         };
-        beside_fibers(|scope| {
-            origin.begin_watching(scope);
-            if resumed.is_some() {
-                relays.iter().for_each(|relay| relay.begin(scope, &origin, &store, None));
-            } else {
-                let source = copy::make(scope, &origin, &store, &relays, &records, import)?;
-                relays
-                    .iter()
-                    .zip(&source.links)
-                    .for_each(|(relay, link)| relay.allow_applying(source.copy, link.offset));
-            }
-            say!("kvctl: following {}", import.address);
-            report(&store, &relays)
+        access.lasting(clerk, users, false, |clerk, users| {
+            relay(&Store::open(clerk)?, &origin, &records, resumed.as_ref(), import, users)
         })
+    })
+}
+
+/// Makes the first copy unless one is `resumed`, and applies the streams of the masters.
+fn relay(
+    store: &Store<'_>,
+    origin: &Origin,
+    records: &[Option<Source>],
+    resumed: Option<&Source>,
+    import: &Import,
+    users: Option<Replacement>,
+) -> Result<(), String> {
+    let relays = match resumed {
+        Some(source) => Relay::resume_all(source),
+        None => copy::prepare(origin, store, records, import)?,
+    };
+    beside_fibers(|scope| {
+        origin.begin_watching(scope);
+        if resumed.is_some() {
+            relays.iter().for_each(|relay| relay.begin(scope, origin, store, None));
+        } else {
+            let source = copy::make(scope, origin, store, &relays, records, import, users)?;
+            relays
+                .iter()
+                .zip(&source.links)
+                .for_each(|(relay, link)| relay.allow_applying(source.copy, link.offset));
+        }
+        say!("kvctl: following {}", import.address);
+        report(store, &relays)
     })
 }
 
@@ -194,8 +214,10 @@ pub fn rehearse(clerk: &Clerk, import: &Import, node: &Node) -> Result<Plan, Str
         let store = Store::open(clerk)?;
         let source = followed(&store)?;
         let origin = Origin::find(import)?;
-        let node = node_to_follow(import, &origin, node)?;
-        Ok(plan::decide(&gather::gather(&origin, &store, &source, &import.live, node)?.facts))
+        let node = with_login_of_source(import, node);
+        let node = node_to_follow(import, &origin, &node)?;
+        let facts = gather::gather(&origin, &store, &source, &import.live, node)?.facts;
+        Ok(plan::decide(&plan::Facts { users_refusal: check_users(clerk, &origin, import).err(), ..facts }))
     })
 }
 
@@ -208,7 +230,8 @@ pub fn take_over(clerk: &Clerk, import: &Import, node: &Node) -> Result<Duration
         let store = Store::open(clerk)?;
         let mut source = followed(&store)?;
         let origin = Origin::find(import)?;
-        let node = node_to_follow(import, &origin, node)?;
+        let node = with_login_of_source(import, node);
+        let node = node_to_follow(import, &origin, &node)?;
         if source.phase == Phase::Offered {
             let master = &mut gather::open_masters(&origin, &source)?[0];
             // Any other replica would become a second master.
@@ -223,7 +246,8 @@ pub fn take_over(clerk: &Clerk, import: &Import, node: &Node) -> Result<Duration
             master.unpause();
             source = followed(&store)?;
         }
-        let gathered = gather::gather(&origin, &store, &source, &import.live, node)?;
+        let mut gathered = gather::gather(&origin, &store, &source, &import.live, node)?;
+        gathered.facts.users_refusal = check_users(clerk, &origin, import).err();
         let plan = plan::decide(&gathered.facts);
         plan.refusal().map_or(Ok(()), Err)?;
         plan.messages(plan::Outcome::Note).for_each(|note| note!("{note}"));
@@ -236,6 +260,22 @@ pub fn take_over(clerk: &Clerk, import: &Import, node: &Node) -> Result<Duration
                 .run(gathered, node)
         })
     })
+}
+
+/// Refuses a take-over into a cluster that lacks the present users of the source.
+fn check_users(clerk: &Clerk, origin: &Origin, import: &Import) -> Result<(), String> {
+    let source = if import.users.no_users { None } else { users::of_servers(&origin.addresses()?)? };
+    source.map_or(Ok(()), |source| Present::read(clerk)?.check_same(&source))
+}
+
+/// The cluster has the users of the source, so a node without a login gets that of the source.
+fn with_login_of_source(Import { address, users, .. }: &Import, node: &Node) -> Node {
+    let mut node = node.clone()?;
+    if node.password.is_none() && !users.no_users {
+        node.user.clone_from(&address.user);
+        node.password.clone_from(&address.password);
+    }
+    Ok(node)
 }
 
 /// The node that the source is to follow, or why there is none.

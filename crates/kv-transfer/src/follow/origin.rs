@@ -140,6 +140,11 @@ impl Origin {
         master.map(|(_, master)| master).ok_or_else(changed)
     }
 
+    /// The addresses of the masters.
+    pub(super) fn addresses(&self) -> Result<Vec<ServerAddress>, String> {
+        Ok(self.masters()?.into_iter().map(|(_, address)| address).collect())
+    }
+
     /// The replicas of a Redis Cluster.
     pub(super) fn replicas(&self) -> Result<Vec<ServerAddress>, String> {
         if let Kind::Cluster(nodes) = &self.kind {

@@ -40,6 +40,8 @@ pub struct Facts {
     pub sentinels: Sentinels,
     /// The keys that only the masters have. `None` if that is not recorded.
     pub left_out: Option<u64>,
+    /// Why the cluster is not known to have the users of the source.
+    pub users_refusal: Option<String>,
     /// `None` if the old servers stay paused.
     pub replica: Option<Replica>,
 }
@@ -193,6 +195,7 @@ pub fn decide(facts: &Facts) -> Plan {
     found.iter().for_each(|(address, state)| plan.add("sentinel", sentinel(address, state, *skips_dead)));
     plan.add("sentinels", subscribers(&facts.sentinels));
     plan.add("keys", keys(facts));
+    facts.users_refusal.iter().for_each(|refusal| plan.add("users", (Outcome::Refused, refusal.clone())));
     match &facts.replica {
         Some(old) => {
             plan.add("replica", replica(old));

@@ -20,6 +20,7 @@ use kv_values::value::record::RECORD_BYTES;
 use super::report::{Loaded, Tally, counted};
 use super::writer::Writer;
 use super::{Expiry, LoadError, Loader, Policy, write_shared};
+use crate::users::Replacement;
 
 /// What `SET key value PXAT deadline` weighs at most beside its key and its value, see
 /// [`Call::payload_bytes`].
@@ -83,6 +84,7 @@ pub(crate) struct Preflight {
     has_live_keys: bool,
     /// Whether a key is refused for the length of its value.
     has_long_values: bool,
+    users: Option<Replacement>,
     loaded: Loaded,
 }
 
@@ -108,6 +110,7 @@ impl Preflight {
             lacks: Vec::new(),
             has_live_keys: false,
             has_long_values: false,
+            users: None,
             loaded: Loaded::default(),
         })
     }
@@ -182,6 +185,11 @@ impl Preflight {
         self.libraries.insert(code);
     }
 
+    /// Keeps the users of the source.
+    pub(crate) fn users(&mut self, users: Option<Replacement>) {
+        self.users = users;
+    }
+
     /// Leaves the libraries to the caller.
     pub(crate) fn take_libraries(&mut self) -> BTreeSet<Bytes> {
         std::mem::take(&mut self.libraries)
@@ -206,7 +214,7 @@ impl Preflight {
         }
     }
 
-    /// Ends the first pass, and loads the libraries.
+    /// Ends the first pass, and writes the users and the libraries.
     ///
     /// # Errors
     /// The source lacks keys, or the cluster cannot hold them, or refuses a library. No key is
@@ -242,6 +250,12 @@ impl Preflight {
             }
         }
         let mut tally = Tally::new(loaded, policy.flags.left_out.as_deref())?;
+        if let Some(users) = &self.users {
+            if !policy.is_dry {
+                users.write(clerk)?;
+            }
+            tally.loaded.users = users.count();
+        }
         let replace = (!policy.flags.keep_existing).then_some("REPLACE");
         let command = ["FUNCTION", "LOAD"].into_iter().chain(replace).map(Bytes::from);
         let load = |code| Call { database: 0, words: command.clone().chain([code]).collect() };

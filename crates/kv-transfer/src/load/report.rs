@@ -16,6 +16,8 @@ const NAMES: usize = 20;
 pub struct Loaded {
     /// Keys that were written.
     pub keys: u64,
+    /// ACL users that were written, with `default`.
+    pub users: usize,
     /// Keys that were left out, by reason.
     pub left_out: BTreeMap<String, u64>,
     /// The first of those that the cluster lacks or has with another value, with their databases.

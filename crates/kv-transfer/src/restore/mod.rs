@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   backup file ─────────────────────────────┐
-//!   archive ──► a temporary file per shard ──┴─► Preflight ──► Loader ──► settings ──► users
+//!   archive ──► a temporary file per shard ──┴─► Preflight ──► users ──► Loader ──► settings
 //! ```
 
 pub mod selection;
@@ -18,19 +18,19 @@ use bytes::Bytes;
 use clap::Args;
 use kv_archive::bucket::BucketError;
 use kv_client::{Clerk, ClerkError};
-use kv_process::runtime::date::unix_time;
-use kv_protocol::command::{Call, Error, Program, Reply};
+use kv_protocol::command::{Error, Program, Reply};
 use kv_protocol::slots::{Slots, slot};
 use kv_protocol::wire::Extent;
-use kv_store::acl::record;
+use kv_store::acl::Directory;
+use kv_store::keyspace::Totals;
 use kv_store::keyspace::reserved::{self, FUNCTION, SETTING};
-use kv_store::keyspace::{RESERVED_DATABASE, Totals, USERS};
 use kv_values::value::Value;
 
 use crate::backup::{self, Record, Records};
 use crate::files;
 use crate::load::{Expiry, LoadFlags, Loaded, Policy, Preflight, Size, Skip};
 use crate::progress::Progress;
+use crate::users::{self, Access, Present, UserFlags};
 use selection::{Found, Selection};
 use settings::Settings;
 
@@ -51,9 +51,8 @@ pub struct Job {
     /// could harm the cluster are left out with a warning
     #[arg(long)]
     pub force: bool,
-    /// Restore the ACL users as well, in place of those of the cluster
-    #[arg(long)]
-    pub users: bool,
+    #[command(flatten)]
+    pub users: UserFlags,
     /// Leave out the settings of CONFIG SET. A cluster without keys gets them otherwise
     #[arg(long)]
     no_settings: bool,
@@ -85,12 +84,36 @@ struct Rest {
 
 impl Job {
     /// `has_keys` says that a whole source goes into a cluster that has keys.
-    pub fn run(&self, clerk: &Clerk, sources: &[Source], has_keys: bool) -> Result<Loaded, String> {
+    pub fn run(
+        &self,
+        clerk: &Clerk,
+        access: &Access,
+        sources: &[Source],
+        has_keys: bool,
+    ) -> Result<Loaded, String> {
         let mut preflight = Preflight::begin(clerk)?;
-        let now_ms = preflight.time_ms();
         let mut rest = self.check_keys(sources, &mut preflight)?;
         let has_own_keys = || has_keys && !self.is_unfinished(clerk, sources);
-        self.check_rest(clerk, &mut rest, has_own_keys, &mut preflight)?;
+        let objections = rest.settings.check(clerk, has_own_keys, preflight.least_memory_bytes());
+        let unwritten = |problem| format!("nothing is written, because {problem}");
+        self.object(objections, "--no-settings leaves out all settings", &mut preflight)
+            .map_err(unwritten)?;
+        let users = self.plan_users(clerk, rest.users.as_ref(), &mut preflight).map_err(unwritten)?;
+        access.lasting(clerk, users, self.dry_run, |clerk, users| {
+            preflight.users(users);
+            self.write(clerk, sources, preflight, &rest.settings)
+        })
+    }
+
+    /// The second pass.
+    fn write(
+        &self,
+        clerk: &Clerk,
+        sources: &[Source],
+        preflight: Preflight,
+        settings: &Settings,
+    ) -> Result<Loaded, String> {
+        let now_ms = preflight.time_ms();
         let flags = self.flags.clone();
         let policy = Policy {
             replaces: self.force,
@@ -117,18 +140,7 @@ impl Job {
             _ => Ok(()),
         })?;
         let mut loaded = loader.finish()?;
-        rest.settings.write(clerk, self.dry_run, &mut loaded);
-        // The users come last: they may take rights from this client.
-        if let Some(users) = rest.users.filter(|_| self.users && !self.dry_run) {
-            record::replace(|program| run_one(clerk, program), &users, unix_time()).map_err(|error| {
-                match error {
-                    Error::OutcomeUnknown { .. } => {
-                        format!("the keys are restored, and the users may be: {error}. Check ACL LIST")
-                    }
-                    _ => format!("the keys are restored, but not the users: {error}"),
-                }
-            })?;
-        }
+        settings.write(clerk, self.dry_run, &mut loaded);
         if !self.flags.keep_existing {
             loaded.miss_different_keys(DIFFERENT_KEYS);
         }
@@ -210,33 +222,31 @@ impl Job {
         listed.is_ok() && compared.is_ok() && !missing.is_empty()
     }
 
-    /// Refuses settings and users that cannot be restored, unless `--force` accepts that.
-    fn check_rest(
+    /// Returns the users to write. `record` has those of the source.
+    fn plan_users(
         &self,
         clerk: &Clerk,
-        rest: &mut Rest,
-        has_keys: impl FnOnce() -> bool,
+        record: Option<&Bytes>,
         preflight: &mut Preflight,
-    ) -> Result<(), String> {
-        let mut objections = rest.settings.check(clerk, has_keys, preflight.least_memory_bytes());
-        let mut remedy = "--no-settings leaves out all settings";
-        if self.users {
-            let words = vec!["GET".into(), Bytes::from_static(USERS)];
-            let own = run_one(clerk, Program::Single(Call { database: RESERVED_DATABASE, words }))
-                .map_err(|error| format!("nothing is written, because the users cannot be read: {error}"))?;
-            let own = if let Reply::Bulk(record) = own { Some(record) } else { None };
-            if let Some(restored) = &rest.users {
-                check_password(clerk, own.as_ref(), restored)?;
-            } else if own.is_some() {
-                objections.push("the source has no users to replace those of the cluster".to_owned());
-                remedy = "Leave out --users";
-            }
+    ) -> Result<Option<Directory>, String> {
+        if self.users.no_users {
+            return Ok(None);
         }
+        match users::of_backup(record)? {
+            Some(source) if self.selection.is_whole() => Present::read(clerk)?.plan(source, self.users),
+            Some(source) => Present::read(clerk)?.check_part(&source).map(|()| None),
+            None if self.users.users && Present::read(clerk)?.has_own() => {
+                let objection = "the source has no users to replace those of the cluster".to_owned();
+                self.object(vec![objection], "Leave out --users", preflight).map(|()| None)
+            }
+            None => Ok(None),
+        }
+    }
+
+    /// Refuses to leave something out. With `--force`, each objection is a warning.
+    fn object(&self, objections: Vec<String>, remedy: &str, preflight: &mut Preflight) -> Result<(), String> {
         if !self.force && !objections.is_empty() {
-            let objections = objections.join("; ");
-            return Err(format!(
-                "nothing is written, because {objections}. {remedy}, and --force accepts this"
-            ));
+            return Err(format!("{}. {remedy}, and --force goes on with a warning", objections.join("; ")));
         }
         objections.into_iter().for_each(|objection| preflight.warn(objection));
         Ok(())
@@ -261,6 +271,7 @@ impl Job {
                         source.slots.contains(slot(key)) && self.selection.chooses(*database, key)
                     }
                     Record::Lacked(_) => true,
+                    Record::Users(_) => index == 0,
                     _ => index == 0 && self.selection.is_whole(),
                 };
                 let mut file = &source.file;
@@ -295,21 +306,6 @@ impl Source {
     }
 }
 
-/// Refuses users who would admit clients without a password to a cluster that requires one.
-/// `--force` does not accept that.
-fn check_password(clerk: &Clerk, own: Option<&Bytes>, restored: &Bytes) -> Result<(), String> {
-    let unwritten = |problem: &dyn std::fmt::Display| format!("nothing is written, because {problem}");
-    let is_configured = clerk.has_conf_password().map_err(|error| unwritten(&error))?;
-    let is_open = |record| record::is_open(record, is_configured).map_err(|error| unwritten(&error));
-    if is_open(Some(restored))? && (is_configured || !is_open(own)?) {
-        return Err(unwritten(
-            &"the cluster has a password, and the user default of the source has none. Leave out --users, and \
-              create the other users with ACL SETUSER",
-        ));
-    }
-    Ok(())
-}
-
 /// `kvctl restore FILE --match PATTERN` in a fiber of the simulator. Returns how many keys it has
 /// written, and those that it has named because the cluster has other values.
 ///
@@ -322,10 +318,10 @@ pub fn restore_file(
     pattern: &str,
     force: bool,
 ) -> Result<(u64, Vec<Bytes>), String> {
-    let mut job = Job { force, ..Job::default() };
+    let mut job = Job { force, users: UserFlags { users: false, no_users: true }, ..Job::default() };
     job.selection.patterns.push(pattern.to_owned());
     let source = Source { file: open_backup(path)?, slots: Slots::all(), paused_ms: None };
-    let loaded = job.run(clerk, &[source], false)?;
+    let loaded = job.run(clerk, &Access::default(), &[source], false)?;
     Ok((loaded.keys, loaded.names.into_values().flatten().map(|(_, key)| key).collect()))
 }
 

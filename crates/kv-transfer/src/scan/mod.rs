@@ -21,6 +21,7 @@ use redis::{Value as Reply, cmd};
 use crate::load::{Expiry, Loaded, Loader, Policy, Preflight, Size};
 use crate::redis::{Connection, STACK_BYTES, ServerAddress, is_error, typed};
 use crate::servers::{Layout, ONE_SHARD, moving_slot};
+use crate::users::{self, Access, UserFlags};
 use digests::Digests;
 use reader::{Content, Entry, Pass, Reader};
 use watch::{Change, Watch};
@@ -33,29 +34,33 @@ const SLOTS_HAVE_MOVED: &str = "the slots of the Redis Cluster have moved meanwh
 
 const BEFORE_RETRY: &str = "Before another import, remove the keys of this one";
 
-/// Writes the keys of a running Redis server into a cluster, and its functions. A node of a Redis
-/// Cluster stands for all masters, unless it is to be the `only_source`.
+/// Writes the keys of a running Redis server into a cluster, with its users and functions. A node
+/// of a Redis Cluster stands for all masters, unless it is to be the `only_source`.
 ///
 /// # Errors
 /// Why it stopped. A change of the source after the first write is a shortfall instead.
 pub fn import_server(
     clerk: &RuntimeClerk,
+    access: Access,
     address: ServerAddress,
     only_source: bool,
     policy: Policy,
+    flags: UserFlags,
 ) -> Result<Loaded, String> {
     clerk.run(move |clerk| {
         let clerk = clerk.clone();
-        let copy = move || copy_servers(&clerk, &address, only_source, &policy);
+        let copy = move || copy_servers(&clerk, &access, &address, only_source, &policy, flags);
         FiberBuilder::new().stack_size(STACK_BYTES).spawn(copy).join().unwrap_or_else(|error| error.resume())
     })
 }
 
 fn copy_servers(
     clerk: &Clerk,
+    access: &Access,
     address: &ServerAddress,
     only_source: bool,
     policy: &Policy,
+    flags: UserFlags,
 ) -> Result<Loaded, String> {
     let layout = if only_source { None } else { Layout::ask(address)? };
     let addresses = layout.as_ref().map_or_else(|| vec![address.clone()], Layout::masters);
@@ -98,11 +103,15 @@ fn copy_servers(
             "database {database} of {address} has no keys. A URL without a database stands for all of them"
         )));
     }
+    let users = users::plan_import(clerk, &addresses, flags).map_err(unwritten)?;
     let value_bytes = preflight.value_bytes();
-    let mut loader = preflight.admit(clerk, policy.clone())?;
-    let copied = watches.iter_mut().map(|watch| copy(watch, value_bytes, &mut loader));
-    let digests = copied.collect::<Result<Vec<_>, _>>()?;
-    let mut loaded = loader.finish()?;
+    let (mut loaded, digests) = access.lasting(clerk, users, policy.is_dry, |clerk, users| {
+        preflight.users(users);
+        let mut loader = preflight.admit(clerk, policy.clone())?;
+        let copied = watches.iter_mut().map(|watch| copy(watch, value_bytes, &mut loader));
+        let digests = copied.collect::<Result<Vec<_>, _>>()?;
+        Ok((loader.finish()?, digests))
+    })?;
     for (watch, digests) in watches.iter_mut().zip(digests) {
         match confirm(watch, value_bytes, digests) {
             Ok(()) => {}

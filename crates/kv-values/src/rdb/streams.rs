@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Each encoding adds to the one before: 19 counters, 21 the time when a consumer was active, 26
-//! idempotent producers, 27 entries that a group has released. Producers are not kept.
+//! idempotent producers, 27 entries that a group has released. Producers are read, and not written.
 
 use std::collections::BTreeMap;
 use std::io::BufRead;
@@ -16,7 +16,9 @@ use super::compact::{self, Listpack, listpack};
 use super::sink::{put_length, put_string};
 use super::source::{Pass, Reader, Result, number};
 use crate::value::record::Records;
-use crate::value::stream::{Consumer, Facts, Group, Id, Pending, Stream, StreamEditor};
+use crate::value::stream::{
+    Consumer, DEFAULT_MEMORY_SECONDS, Facts, Group, Id, Pending, Stream, StreamEditor, message_digest,
+};
 use crate::value::{Collection, Editor, Kind, Value};
 
 /// Flags of an entry. With the second it has the fields of its node.
@@ -56,15 +58,41 @@ pub(super) fn read<R: BufRead>(source: &mut Reader<R>, encoding: u8, pass: Pass<
     stream.set_facts(facts);
     source.each(|source| group(source, &mut stream, encoding, pass))?;
     if encoding >= 26 {
-        // Two settings, the producers with their messages, and two counters.
-        source.skip_lengths(2)?;
-        source.each(|producer| {
-            producer.skip_strings(1)?;
-            producer.each(|message| message.skip_strings(1).and_then(|()| message.skip_lengths(2)))
-        })?;
-        source.skip_lengths(2)?;
+        producers(source, &mut stream, pass)?;
     }
     Ok(editor.collection)
+}
+
+/// Reads two settings, the producers with their messages, and two counters.
+fn producers<R: BufRead>(
+    source: &mut Reader<R>,
+    stream: &mut StreamEditor<'_>,
+    pass: Pass<'_>,
+) -> Result<()> {
+    let seconds = source.length()?;
+    if seconds != DEFAULT_MEMORY_SECONDS {
+        stream.set_memory_seconds(seconds);
+    }
+    source.skip_lengths(1)?;
+    source.each(|source| {
+        let producer = source.string()?;
+        source.each(|source| {
+            let message = source.string()?;
+            let id = id(source)?;
+            // For `IDMPAUTO`, Redis names a message by a hash of 16 bytes, which is not this store's.
+            let entry = stream.read().entry(id).filter(|_| message.len() == 16);
+            let hashed_bytes = entry.as_ref().map_or(0, |pairs| pairs.0.len());
+            let digest = entry.map(message_digest);
+            if !pass(2 * (producer.len() + message.len()) + hashed_bytes) {
+                return Err(source.malformed());
+            }
+            stream.remember(&producer, &message, id);
+            digest.into_iter().for_each(|digest| stream.remember(&producer, &digest, id));
+            stream.0.edits.clear();
+            Ok(())
+        })
+    })?;
+    source.skip_lengths(2)
 }
 
 fn node(stream: &mut StreamEditor<'_>, first: &[u8], packed: &[u8], pass: Pass<'_>) -> Option<()> {

@@ -21,8 +21,13 @@ use std::ops::Range;
 use kv_protocol::command::codec::{put_varint, take_varint};
 use smallvec::SmallVec;
 
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
+
 use super::record::{self, Record, Records};
 use super::{Collection, Editor};
+
+/// For how long the messages of producers are remembered by default, as in Redis.
+pub const DEFAULT_MEMORY_SECONDS: u64 = 100;
 
 /// The ID of an entry: the milliseconds in the high half, the sequence number in the low one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -483,6 +488,13 @@ impl StreamEditor<'_> {
         self.0.delete(&field(b'o', &[group, &consumer], &id.0.to_be_bytes()));
         self.0.delete(&field(b'p', &[group], &id.0.to_be_bytes()))
     }
+}
+
+/// Returns the name of a message of `XADD IDMPAUTO`. As in Redis, the order of the fields does not
+/// matter.
+pub fn message_digest<'a>(pairs: impl Iterator<Item = Record<'a>>) -> [u8; 16] {
+    let hashes = pairs.map(|(field, value)| xxh3_128_with_seed(value, xxh3_64(field)));
+    hashes.fold(0, u128::wrapping_add).to_be_bytes()
 }
 
 #[cfg(test)]

@@ -1,15 +1,11 @@
 //! Idempotent producers: `XADD` with `IDMP` adds a message only once, however often it is sent.
 
 use kv_values::value::Kind;
-use kv_values::value::stream::{Id, Stream, StreamEditor};
-use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
+use kv_values::value::stream::{DEFAULT_MEMORY_SECONDS, Id, Stream, StreamEditor, message_digest};
 
 use super::{edit, id};
 use crate::redis::collections::open;
 use crate::redis::{Options, Reply, Result, SYNTAX, Words, WriteBatch};
-
-/// For how long a message is remembered, unless `XCFGSET` says otherwise. As in Redis.
-const DEFAULT_SECONDS: u64 = 100;
 
 /// The most old messages that each new one removes to make room.
 const FORGOTTEN: usize = 8;
@@ -39,12 +35,8 @@ impl<'a> Message<'a> {
         Ok(Some((Message { producer, name }, 2 + usize::from(name.is_some()))))
     }
 
-    /// As in Redis, the order of the fields does not matter.
     pub(super) fn identify(self, pairs: &[[&[u8]; 2]]) -> Identity<'a> {
-        let digest = || {
-            let hashes = pairs.iter().map(|[field, value]| xxh3_128_with_seed(value, xxh3_64(field)));
-            hashes.fold(0, u128::wrapping_add).to_be_bytes().to_vec()
-        };
+        let digest = || message_digest(pairs.iter().map(|[field, value]| (*field, *value))).to_vec();
         Identity(self.producer, self.name.map_or_else(digest, <[u8]>::to_vec))
     }
 }
@@ -69,7 +61,7 @@ impl Identity<'_> {
 
 /// The messages of earlier entries count as forgotten.
 fn oldest(batch: &WriteBatch<'_>, stream: Stream<'_>) -> Id {
-    let seconds = stream.memory_seconds().unwrap_or(DEFAULT_SECONDS);
+    let seconds = stream.memory_seconds().unwrap_or(DEFAULT_MEMORY_SECONDS);
     Id::new(batch.now().saturating_sub(seconds.saturating_mul(1000)), 0)
 }
 
