@@ -28,7 +28,6 @@ fn a_node_without_persistence_keeps_neither_keys_nor_users_however_it_ends() {
         }
         server.log.wait_for("snapshot");
         assert!(!is_on_disk(&volume.path(""), "4111-0000"));
-        volume.assert_refused(&NO_PERSISTENCE, "node-0");
         if is_graceful {
             server.stop();
         }

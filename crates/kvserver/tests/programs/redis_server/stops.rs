@@ -83,7 +83,7 @@ fn writes_that_a_failed_shutdown_has_held_are_executed_once() {
 #[test]
 fn a_save_has_the_writes_before_it_in_its_pipeline_and_those_of_its_transaction() {
     let volume = Volume::new();
-    let mut server = volume.start(&["--save", ""]);
+    let mut server = volume.start(&[]);
     let cases = [
         "SET k first-value\r\nSAVE\r\nQUIT\r\n",
         "SET k second-value\r\nBGSAVE\r\nQUIT\r\n",
