@@ -183,7 +183,7 @@ fn a_backup_is_restored_into_any_number_of_shards() {
     let refusal = kvctl(&clusters.0[1], "restore plain");
     assert!(refusal.contains("nothing is written: the keys of shard 0 need"), "{refusal}");
     clusters.kvctl("rebalance");
-    assert_eq!(kvctl(&clusters.0[1], "restore --users plain"), "301");
+    assert_eq!(kvctl(&clusters.0[1], "restore plain"), "301\nkvctl: restored 2 users");
     assert!(kvctl(&clusters.0[1], "restore plain").contains("the cluster has keys"));
     assert_eq!(kvctl(&clusters.0[0], "backup sharded"), "301");
     assert!(kvctl(&clusters.0[1], "export sharded.rdb").lines().any(|line| line == "301"));
@@ -201,7 +201,8 @@ fn a_backup_is_restored_into_any_number_of_shards() {
     expect(&mut client, &["FLUSHALL => OK"]);
     let refusal = kvctl(&plain, "restore --users sharded");
     assert!(refusal.contains("nothing is written, because the setting maxmemory"), "{refusal}");
-    let warning = "\nkvctl: warning: the setting maxmemory \"250000\" is left out: the keys need more";
+    let warning = "\nkvctl: warning: the setting maxmemory \"250000\" is left out: the keys need more\n\
+        kvctl: restored 2 users";
     for (command, warning) in [("restore --force --users sharded", warning), ("import sharded.rdb", "")] {
         expect(&mut client, &["FLUSHALL => OK", "FUNCTION FLUSH => OK"]);
         assert_eq!(kvctl(&plain, command), format!("301{warning}"));
