@@ -204,7 +204,7 @@ impl Auditor {
             &shard.own,
             &Correction::Align { number, slots: slots.clone() },
         )?;
-        own.foreign.map_or(Ok(()), |_| self.shards.perform_in(own.shard, &ShardTask::Clean(number)))
+        own.foreign.map_or(Ok(()), |_| self.shards.perform_in(own.shard, &ShardTask::Clean(number)).map(drop))
     }
 
     /// Audits the shards whenever this node leads shard 0, until it stops.

@@ -187,6 +187,8 @@ settings! {
         "What HELLO returns as the name of the server. Set it to redis for clients that check it, as redis-py does before it enables client-side caching.";
     strict_ports: bool = "off", "on or off", switch,
         "Whether each port has one identity: a standalone Redis, a node of a Redis Cluster, or a Sentinel. With off the Redis port answers as all three, so some libraries choose a wrong mode. With on, Redis Cluster clients need the cluster port, and Sentinel clients need sentinel_port_offset. Equal on all nodes.", equal in Store;
+    split_requests: bool = "off", "on or off", switch,
+        "With shards, whether the Redis port gives up atomicity and order for speed. With on it splits MGET, MSET, DEL, flushes and similar commands among the shards, and sends a pipeline to all its shards at once. With off each command is atomic or gets CROSSSLOT, and a pipeline keeps its order.";
     cluster_port_offset: u16 = "10000", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
         "With strict_ports or with shards, each node also listens for Redis Cluster clients: on the port of nodeNresp plus this. 0 opens no such listener. Equal on all nodes of a shard.", equal in Shard;
     sentinel_port_offset: u16 = "0", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use kv_client::{Clerk, ClerkError, RuntimeClerk};
-use kv_protocol::slots::limits::mebibytes;
-use kv_protocol::slots::{BreachKind, Loss, ReshardRequest, ShardId, Slots, silence};
+use kv_protocol::slots::limits::{check_clocks, mebibytes};
+use kv_protocol::slots::{Breach, BreachKind, Loss, ReshardRequest, ShardId, Slots, silence};
 use kv_protocol::wire::shards::{Listed, Report};
 use kv_transfer::progress::Progress;
 use kv_transfer::restore::selection::slots;
-use kv_transfer::say;
+use kv_transfer::{note, say, warning};
 
 use crate::endpoints::{Endpoint, address};
 use crate::output::Output;
@@ -32,9 +32,13 @@ pub(crate) enum ShardCommand {
     List,
     /// Make the cluster shard 0, which owns all slots. This cannot be undone
     ///
-    /// From then on, an atomic command whose keys have different slots fails with CROSSSLOT. With
-    /// --dry-run it lists the requests so far that shards would refuse or execute differently.
+    /// From then on, a command whose keys have different slots fails with CROSSSLOT. It is refused
+    /// if clients have sent such requests, or if a node cannot tell because it does not answer or
+    /// has restarted.
     Enable {
+        /// Enable sharding even if that may break applications
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         flags: Flags,
     },
@@ -109,7 +113,7 @@ pub(crate) struct Flags {
     /// Show what would change and whether it fits, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Return before the slots have moved; `kvctl shard list` shows the progress
+    /// Only set the goal, whether or not it fits now; `kvctl shard list` shows the progress
     #[arg(long)]
     no_wait: bool,
 }
@@ -120,11 +124,12 @@ pub(crate) fn run(session: &Session, action: &ShardCommand) -> Result<u8, CtlErr
     let (request, &Flags { dry_run, no_wait }) = match action {
         ShardCommand::List => {
             let report = clerk.run(Clerk::shards)?;
-            warn(&report);
+            unshown_warnings(&report).for_each(|line| warning!("{line}"));
             show(output, &report);
             return Ok(OK);
         }
-        ShardCommand::Enable { flags } => (ReshardRequest::Enable, flags),
+        ShardCommand::Enable { force: false, flags } => (ReshardRequest::Enable, flags),
+        ShardCommand::Enable { force: true, flags } => (ReshardRequest::ForceEnable, flags),
         ShardCommand::Add { nodes, flags } => (ReshardRequest::Add(nodes.clone()), flags),
         ShardCommand::Remove { shard, force: false, flags } => (ReshardRequest::Remove(*shard), flags),
         ShardCommand::Remove { shard, force: true, flags } => (ReshardRequest::GiveUp(*shard), flags),
@@ -137,13 +142,18 @@ pub(crate) fn run(session: &Session, action: &ShardCommand) -> Result<u8, CtlErr
         ShardCommand::Move { slots, to, flags } => (ReshardRequest::Move(slots.clone(), *to), flags),
     };
     // A new shard may be the remedy for a move that is stuck, so `add` does not wait for that.
-    let waits = !dry_run && !no_wait && !matches!(request, ReshardRequest::Enable | ReshardRequest::Add(_));
+    let is_immediate =
+        matches!(request, ReshardRequest::Enable | ReshardRequest::ForceEnable | ReshardRequest::Add(_));
+    let waits = !dry_run && !no_wait && !is_immediate;
     if let ReshardRequest::Reopen(slots) = &request {
         check_closed(slots, &clerk.run(Clerk::shards)?).map_err(invalid)?;
     }
     let sent = request.clone();
     let mut report = clerk.run(move |clerk| clerk.change_shards(&sent, dry_run))?;
-    warn(&report);
+    for line in unshown_warnings(&report) {
+        // The other requests accept their consequences, or are judged by their outcome below.
+        if request == ReshardRequest::Enable { warning!("{line}") } else { note!("{line}") }
+    }
     let first = report.clone();
     let announce =
         |last: &Report| losses(&request, &first, last).iter().for_each(|line| say!("kvctl: {line}"));
@@ -156,9 +166,15 @@ pub(crate) fn run(session: &Session, action: &ShardCommand) -> Result<u8, CtlErr
     if dry_run {
         say!("kvctl: dry run: nothing was changed");
     }
+    if matches!(request, ReshardRequest::Add(_)) {
+        let empty = report.shards.iter().filter(|shard| shard.slots.is_empty() && !shard.is_leaving);
+        for shard in empty.filter(|shard| check_clock(shard, &report.shards[0]).is_err()) {
+            warning!("shard {} can get no slots until the clocks agree", shard.id);
+        }
+    }
     let objection = match waits {
         true => check_goal(&request, &first, &report).err(),
-        false => check_plan(&request, &report).err().filter(|_| dry_run),
+        false => check_plan(&request, &report).err().filter(|_| !no_wait),
     };
     // The report is the output, also with `--json`.
     Ok(objection.inspect(|objection| say!("kvctl: {objection}")).map_or(OK, |_| FAILED))
@@ -195,19 +211,35 @@ fn check_goal(request: &ReshardRequest, first: &Report, last: &Report) -> Result
     if is_reached { Ok(()) } else { Err(advice.to_owned()) }
 }
 
-/// Checks that the moves of a dry run are known to fit.
+/// Checks that nothing is known which would keep the moves of a dry run from ending.
 fn check_plan(request: &ReshardRequest, report: &Report) -> Result<(), String> {
     use ReshardRequest::{Move, Rebalance, RebalanceBySize, Remove};
     if !matches!(request, Move(..) | Rebalance | RebalanceBySize | Remove(_)) {
         return Ok(());
     }
+    if let Some(obstacle) = obstacle(report) {
+        return Err(format!("the plan cannot be completed: {}", obstacle.message));
+    }
     report.shards.iter().try_for_each(|shard| {
+        let mut sources = report.shards.iter().filter(|source| !source.slots.within(&shard.goal).is_empty());
+        sources.try_for_each(|source| check_clock(shard, source))?;
         if shard.leader.is_none() && shard.slots != shard.goal {
             return Err(format!("the plan is not checked, because shard {} has no leader", shard.id));
         }
         let too_small = |_| format!("the plan does not fit into shard {}", shard.id);
         shard.check_room(&report.planned).map_err(too_small)
     })
+}
+
+/// Checks that the clocks of two shards allow a move between them, as far as they are known.
+fn check_clock(shard: &Listed, other: &Listed) -> Result<(), String> {
+    let ahead_ms = shard.clock_offset_ms.zip(other.clock_offset_ms).map_or(0, |(own, other)| own - other);
+    check_clocks(&format!("shard {}", shard.id), other.id, ahead_ms)
+}
+
+/// Returns the first breach if only the operator can end it.
+fn obstacle(report: &Report) -> Option<&Breach> {
+    report.breaches.first().filter(|it| !it.kind.passes() && it.kind != BreachKind::Fenced)
 }
 
 /// Enables the shards of the clerk's cluster. If there are `new` clusters, given by their peer
@@ -310,12 +342,10 @@ fn settle(
         if !report.problem.is_empty() && !shown_problems.contains(&report.problem) {
             progress.end_line();
             let outlook = if report.breaches.is_empty() { ". The cluster retries" } else { "" };
-            say!("kvctl: warning: {}{outlook}", report.problem.trim_end_matches('.'));
+            say!("kvctl: waiting: {}{outlook}", report.problem.trim_end_matches('.'));
             shown_problems.push(report.problem.clone());
         }
-        let obstacle =
-            report.breaches.first().filter(|it| !it.kind.passes() && it.kind != BreachKind::Fenced);
-        if let Some(obstacle) = obstacle.filter(|_| changed.elapsed() > STUCK_TIME) {
+        if let Some(obstacle) = obstacle(&report).filter(|_| changed.elapsed() > STUCK_TIME) {
             return Err(invalid(format!("the goal is set, but {}", obstacle.message)));
         }
         std::thread::sleep(PAUSE);
@@ -357,10 +387,9 @@ fn interrupted(why: &str) -> ClerkError {
     ClerkError::OutcomeUnknown { reason: format!("{why}. The slots go on moving when the nodes run") }
 }
 
-/// The table shows the present problem.
-fn warn(report: &Report) {
-    let warnings = report.warnings.iter().filter(|warning| **warning != report.problem);
-    warnings.for_each(|warning| say!("kvctl: warning: {warning}"));
+/// Returns the warnings of a report without its present problem, which the table shows.
+fn unshown_warnings(report: &Report) -> impl Iterator<Item = &String> {
+    report.warnings.iter().filter(|warning| **warning != report.problem)
 }
 
 fn show(output: &Output, report: &Report) {
@@ -446,7 +475,6 @@ fn abridged(slots: &Slots) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kv_protocol::slots::Breach;
     use kv_protocol::wire::shards::Planned;
 
     use super::*;
@@ -486,6 +514,20 @@ mod tests {
         plan.planned.clear();
         plan.shards[1].leader = None;
         assert_eq!(check(&plan).unwrap_err(), "the plan is not checked, because shard 1 has no leader");
+    }
+
+    #[test]
+    fn a_plan_fails_where_the_real_run_would_not_end() {
+        let mut plan = report(&[("0-9", "0-19"), ("10-19", ""), ("20-29", "20-29")]);
+        let check = |plan: &Report| check_plan(&ReshardRequest::Remove(1), plan);
+        plan.shards[0].clock_offset_ms = Some(0);
+        plan.shards[2].clock_offset_ms = Some(60_000);
+        assert_eq!(check(&plan), Ok(()));
+        plan.shards[1].clock_offset_ms = Some(60_000);
+        assert!(check(&plan).unwrap_err().contains("60 s behind"));
+        plan.shards[1].clock_offset_ms = Some(0);
+        plan.breaches.push(Breach::new(BreachKind::Lost, 1, slots("10").unwrap()));
+        assert!(check(&plan).unwrap_err().contains("cannot be completed"));
     }
 
     #[test]

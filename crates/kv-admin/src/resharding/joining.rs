@@ -14,7 +14,7 @@ use kv_protocol::wire::shards::Description;
 use kv_store::keyspace::USERS;
 use kv_store::redis::DATABASE_RULES;
 
-use super::{Resharder, unavailable};
+use super::{FOLLOWS, Resharder, unavailable};
 
 /// Time for an answer to an inquiry.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
@@ -64,10 +64,20 @@ impl Resharder {
             Some(_) => return Ok(new),
             None => self.compare_passwords(&new)?,
         }
+        if new.description.has_source {
+            return refuse(FOLLOWS);
+        }
         if let keys @ 1.. = new.description.keys {
             return refuse(format!("a new shard must be empty, and this one has {keys} keys"));
         }
         self.compare_archives(&new.description)?;
+        // Nodes that cannot read the users would refuse all clients.
+        if self.auth.known_users().limits_databases()
+            && self.corrector.run_at(&new.leader, command(DATABASE_RULES, [])).map_err(not_ready)?
+                != Reply::OK
+        {
+            return refuse("users are limited to databases, which needs a newer release on all new nodes");
+        }
         let ask = |name, argument| {
             self.corrector.run_at(&new.leader, command(name, [Bytes::from_static(argument)]))
         };
@@ -238,13 +248,8 @@ impl Resharder {
 
     /// Has the new shard execute the command that makes it a shard.
     pub(crate) fn join(&self, new: &Candidate, program: Program) -> Result<(), Status> {
-        let run = |program| self.corrector.run_at(&new.leader, program).map_err(unavailable);
-        // Nodes that cannot read the users would refuse all clients.
-        let gets_rules = new.description.ownership.is_none() && self.auth.known_users().limits_databases();
-        if gets_rules && run(command(DATABASE_RULES, []))? != Reply::OK {
-            return refuse("users are limited to databases, which needs a newer release on all new nodes");
-        }
-        let Reply::Error(error) = run(program)? else { return Ok(()) };
+        let reply = self.corrector.run_at(&new.leader, program).map_err(unavailable)?;
+        let Reply::Error(error) = reply else { return Ok(()) };
         refuse(format!("the cluster cannot be added: {}", error.trim_start_matches("ERR ")))
     }
 }

@@ -36,6 +36,8 @@ const STEP_TIME: Duration = Duration::from_secs(3);
 /// A report uses descriptions that are younger than this.
 const REPORT_AGE: Duration = Duration::from_millis(20);
 
+const FOLLOWS: &str = "a cluster that follows Redis cannot become a shard before kvctl import --take-over";
+
 pub(crate) fn unavailable(problem: impl ToString) -> Status {
     Status::new(Code::Unavailable, problem.to_string())
 }
@@ -140,12 +142,8 @@ impl Resharder {
         }
         let Some(routes) = self.group.store.routes() else {
             return match request {
-                ReshardRequest::Enable => {
-                    let warnings = self.cross_slot_warnings();
-                    let report =
-                        if dry_run { self.report_on(&self.first_map(), false) } else { self.enable()? };
-                    Ok(Report { enabled: true, warnings, ..report })
-                }
+                ReshardRequest::Enable => self.enable(false, dry_run),
+                ReshardRequest::ForceEnable => self.enable(true, dry_run),
                 _ => {
                     Err(Status::invalid_argument("the cluster has no shards: begin with kvctl shard enable"))
                 }
@@ -174,6 +172,9 @@ impl Resharder {
             _ => self.set_goal(&routes, request, new.as_ref(), dry_run),
         };
         let mut report = self.report_on(&map?, true);
+        if let Some(outsider) = outsider {
+            show_outsider(&mut report, outsider, offset);
+        }
         report.warnings.extend(check_clocks("the new shard", routes.own.shard, offset).err());
         if let (ReshardRequest::GiveUp(id) | ReshardRequest::Replace(id, _), Some(open)) =
             (request, &report.moving)
@@ -230,7 +231,8 @@ impl Resharder {
                     changed.reopen(slots);
                     Ok(())
                 }
-                (ReshardRequest::Enable | ReshardRequest::Add(_) | ReshardRequest::Replace(..), _) => Ok(()),
+                (ReshardRequest::Enable | ReshardRequest::ForceEnable, _)
+                | (ReshardRequest::Add(_) | ReshardRequest::Replace(..), _) => Ok(()),
             };
             result.map_err(|status| refusal.insert(status).to_string())?;
             if changed != *map {
@@ -261,27 +263,49 @@ impl Resharder {
         Ok(wanted.unwrap_or(map))
     }
 
-    /// What the members have [counted](kv_node::group::cross_slot) since their starts, as warnings.
-    fn cross_slot_warnings(&self) -> Vec<String> {
+    /// Returns the requests that shards would break, as the members have
+    /// [counted](kv_node::group::cross_slot) them, and the members whose requests are not known.
+    fn objections_to_shards(&self) -> Vec<String> {
         let addresses = self.topology.description().addresses();
-        let ask =
-            |address| self.leaders.describe_nodes(std::slice::from_ref(address), |_| true).ok()?.cross_slot;
+        let ask = |address| self.leaders.describe_nodes(std::slice::from_ref(address), |_| true).ok();
         let mut totals = BTreeMap::<String, u64>::new();
-        let mut missing = Vec::new();
-        for (address, counts) in addresses.iter().zip(at_once(&addresses, ask)) {
-            match counts {
-                Some(counts) => {
-                    counts.into_iter().for_each(|(what, count)| *totals.entry(what).or_default() += count)
-                }
-                None => {
-                    missing.push(format!("the requests at {address} are not checked: it does not answer"))
-                }
+        let mut unknown = Vec::new();
+        for (address, answer) in addresses.iter().zip(at_once(&addresses, ask)) {
+            let Some(Description { cross_slot, has_counted_all, .. }) = answer else {
+                unknown.push(format!("the requests at {address} are not checked: it does not answer"));
+                continue;
+            };
+            for (what, count) in cross_slot.into_iter().flatten() {
+                *totals.entry(what).or_default() += count;
+            }
+            if !has_counted_all {
+                unknown.push(format!(
+                    "the requests at {address} are known only since it has restarted or joined"
+                ));
             }
         }
-        totals.into_iter().map(|(what, count)| format!("{what} ({count} so far)")).chain(missing).collect()
+        totals.into_iter().map(|(what, count)| format!("{what} ({count} so far)")).chain(unknown).collect()
     }
 
-    fn enable(&self) -> Result<Report, Status> {
+    /// Makes the cluster shard 0. With `is_forced`, the objections become warnings.
+    fn enable(&self, is_forced: bool, dry_run: bool) -> Result<Report, Status> {
+        if self.group.store.view().has_source() {
+            return Err(Status::invalid_argument(FOLLOWS));
+        }
+        let warnings = self.objections_to_shards();
+        if !is_forced && !warnings.is_empty() {
+            return Err(Status::invalid_argument(format!(
+                "sharding cannot be undone, and may break applications: {}. Give the keys of each such request one \
+                 hash tag. To go on anyway, run kvctl shard enable --force",
+                warnings.join("; ")
+            )));
+        }
+        let report =
+            if dry_run { self.report_on(&self.first_map(), false) } else { self.become_first_shard()? };
+        Ok(Report { enabled: true, warnings, ..report })
+    }
+
+    fn become_first_shard(&self) -> Result<Report, Status> {
         let map = Map { version: 1, ..self.first_map() };
         let steps = [
             command("shardjoin", [word(random::any() >> 17), word(FIRST_SHARD)]),
@@ -293,7 +317,23 @@ impl Resharder {
         let deadline = self.group.call_deadline(STEP_TIME);
         self.shards.run_here(program, RequestOptions::until(deadline)).map_err(unavailable)?;
         self.barrier.await_own_state(deadline);
+        if self.group.store.routes().is_none() {
+            return Err(unavailable("this node has not seen that sharding is on"));
+        }
         Ok(self.report_on(&map, true))
+    }
+}
+
+/// Fills the row of a cluster that a dry run would add. It is no shard yet, so a report does not
+/// ask it.
+fn show_outsider(report: &mut Report, outsider: &Description, clock_offset_ms: i64) {
+    let addresses = outsider.addresses();
+    if let Some(listed) = report.shards.iter_mut().find(|it| it.nodes == addresses) {
+        listed.leader = outsider.leader_address().map(str::to_owned);
+        listed.clock_offset_ms = Some(clock_offset_ms);
+        listed.keys = Some(outsider.keys);
+        listed.used_memory = Some(outsider.used_memory);
+        listed.max_memory = Some(outsider.max_memory);
     }
 }
 

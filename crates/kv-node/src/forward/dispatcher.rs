@@ -215,7 +215,7 @@ impl Dispatcher {
     }
 
     /// Has the leader of another shard perform a task, once.
-    pub(crate) fn perform_in(&self, shard: ShardId, json: Bytes) -> Result<(), String> {
+    pub(crate) fn perform_in(&self, shard: ShardId, json: Bytes) -> Result<Bytes, String> {
         let request = ShardsRequest { json, dry_run: false };
         // The cached leader may have become a follower. A follower could perform the task, but it
         // could not throttle writes.
@@ -225,9 +225,11 @@ impl Dispatcher {
             .leader
             .ok_or_else(|| format!("shard {shard} has no leader"))?;
         let client = KvShardsClient::new(self.peers.channel_to(&leader.0));
-        client.perform(&request, time::now() + TASK_TIME).map(drop).map_err(|error| match error {
-            fiber_rpc::CallError::Remote(status) => status.message().to_owned(),
-            error => format!("shard {shard}: {error}"),
+        client.perform(&request, time::now() + TASK_TIME).map(|response| response.json).map_err(|error| {
+            match error {
+                fiber_rpc::CallError::Remote(status) => status.message().to_owned(),
+                error => format!("shard {shard}: {error}"),
+            }
         })
     }
 

@@ -2,6 +2,7 @@
 //! without shards counts them, too, so its operator can check before `kvctl shard enable`.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use fiber_runtime::sync::Spin;
@@ -12,7 +13,12 @@ use kv_store::redis::{self, AsWords, CrossSlotEffect, Spec, name_of_program};
 /// The counters of one node.
 pub struct CrossSlotCounters {
     registry: Registry,
-    /// All but [`CrossSlotEffect::NotAtomic`].
+    /// The setting `split_requests`, which accepts [`CrossSlotEffect::NotAtomic`].
+    splits_requests: bool,
+    /// Whether requests may have come before this process counted. Relaxed: it is set before the
+    /// ports open.
+    has_gap: AtomicBool,
+    /// The requests with an effect that the settings do not accept.
     breaking: Arc<Counter>,
     /// The names are those of rows, so they are few.
     by_command: Spin<BTreeMap<(CrossSlotEffect, &'static str), Arc<Counter>>>,
@@ -21,12 +27,18 @@ pub struct CrossSlotCounters {
 }
 
 impl CrossSlotCounters {
-    pub fn new(registry: &Registry) -> CrossSlotCounters {
+    pub fn new(registry: &Registry, splits_requests: bool) -> CrossSlotCounters {
         let help = "Commands, transactions and scripts that fail or miss keys with shards, or would do so.";
         let breaking = registry.counter("kv_cross_slot_commands_total", help, &[]);
         let by_row = redis::rows().iter().map(|_| Default::default()).collect();
-        let cross_slot =
-            CrossSlotCounters { registry: registry.clone(), breaking, by_command: Spin::default(), by_row };
+        let cross_slot = CrossSlotCounters {
+            registry: registry.clone(),
+            splits_requests,
+            has_gap: AtomicBool::new(false),
+            breaking,
+            by_command: Spin::default(),
+            by_row,
+        };
         // A metric without a series would look like an older release.
         cross_slot.counter("mset", CrossSlotEffect::NotAtomic);
         cross_slot
@@ -49,9 +61,22 @@ impl CrossSlotCounters {
 
     fn count_in(&self, counter: &Counter, effect: CrossSlotEffect) {
         counter.increment();
-        if effect != CrossSlotEffect::NotAtomic {
+        if self.breaks(effect) {
             self.breaking.increment();
         }
+    }
+
+    fn breaks(&self, effect: CrossSlotEffect) -> bool {
+        effect != CrossSlotEffect::NotAtomic || !self.splits_requests
+    }
+
+    /// Notes that the cluster may have served requests before this process began to count.
+    pub fn note_gap(&self) {
+        self.has_gap.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_gap(&self) -> bool {
+        self.has_gap.load(Ordering::Relaxed)
     }
 
     /// Counts a program of a client, if it has a cross-slot effect. See `Route::of` for `is_whole`.
@@ -86,9 +111,10 @@ impl CrossSlotCounters {
         self.count(command, effect);
     }
 
-    /// What was counted, in words, and how often.
+    /// The requests that shards would break, in words, and how often they came.
     pub(crate) fn summary(&self) -> Vec<(String, u64)> {
-        let all = self.by_command.lock(|all| all.clone());
+        let mut all = self.by_command.lock(|all| all.clone());
+        all.retain(|(effect, _), _| self.breaks(*effect));
         let lines =
             all.iter().map(|((effect, command), it)| (format!("{command}: {}", effect.texts().1), it.get()));
         lines.filter(|(_, count)| *count > 0).collect()

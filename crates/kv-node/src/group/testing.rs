@@ -97,7 +97,7 @@ impl Network {
         };
         let scripts = Scripts::new(
             Arc::default(),
-            Arc::new(crate::group::cross_slot::CrossSlotCounters::new(&Default::default())),
+            Arc::new(crate::group::cross_slot::CrossSlotCounters::new(&Default::default(), false)),
             Default::default(),
         );
         let group = Group::start(group, Machine { id, started, ahead_ms }, scripts);

@@ -74,6 +74,13 @@ impl MemberView {
         })
     }
 
+    /// Whether the cluster was bootstrapped with this node's present data directory.
+    pub(crate) fn is_founder(&self) -> bool {
+        let own = self.roster.node_info();
+        let raft_core::members::Holds::Data(data) = &own.holds else { return false };
+        data.founders.get(own.id).is_some_and(|founder| founder.incarnation == own.incarnation)
+    }
+
     pub fn start(self: &Arc<Self>) {
         spawn_for(self, "follow-members", Self::follow_members);
     }

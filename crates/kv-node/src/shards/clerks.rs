@@ -29,7 +29,7 @@ use kv_protocol::wire::proto::{self, ExecuteRequest, KvShardsClient};
 use kv_store::redis::Route;
 use kv_store::requests;
 
-use super::{Backoff, Port, Shards};
+use super::{Backoff, Shards};
 use crate::forward::batch::Routed;
 use crate::forward::dispatcher::Dispatcher;
 use crate::forward::forwarder::Forwarder;
@@ -135,7 +135,7 @@ impl ClerkRouter {
         }
         // `Err` returns the command of a read in place of its reply.
         let programs = reads.iter().filter_map(|read| requests::read(read, Err).err()).map(Program::Single);
-        let replies = self.shards.run(&Vec::from_iter(programs), &options, Port::Plain);
+        let replies = self.shards.run_for_clerk(&Vec::from_iter(programs), &options);
         let answer = |(read, reply)| requests::read(read, |_| checked(reply)).map(Response::Read);
         Some(reads.into_iter().zip(replies).map(answer).collect())
     }
@@ -147,7 +147,7 @@ impl ClerkRouter {
         sessions: ShardId,
         options: RequestOptions,
     ) -> Answer<Request> {
-        let run = |call| checked(self.shards.run(&[Program::Single(call)], &options, Port::Plain).remove(0));
+        let run = |call| checked(self.shards.run_for_clerk(&[Program::Single(call)], &options).remove(0));
         match (request, Route::of_request(request)) {
             (Request::Read(Read::Scan { limit, .. }), _) => {
                 self.page_of_all(request, *limit, options).map(ReadOutcome::Page).map(Response::Read)

@@ -1,4 +1,4 @@
-//! The driver: the leader of shard 0 does the [tasks](Map::task) of the map. It keeps nothing in
+//! The driver: the leader of shard 0 does the [tasks](Map::task) of the map. It keeps only hints in
 //! memory, so the next leader goes on wherever this one has stopped.
 
 use std::collections::BTreeMap;
@@ -11,10 +11,10 @@ use kv_process::background::Job;
 use kv_process::runtime::at_once;
 use kv_protocol::command::Reply;
 use kv_protocol::slots::{
-    self, Decision, FIRST_SHARD, Map, Move, Ownership, Phase, Routes, ShardId, Standing, Step, Task,
+    self, Decision, FIRST_SHARD, Map, Move, Ownership, Phase, Routes, ShardId, Slots, Standing, Step, Task,
 };
 
-use super::{ShardTask, Shards, command, unexpected};
+use super::{BusySlot, ShardTask, Shards, command, unexpected};
 
 /// Pause between two looks for work.
 const PERIOD: Duration = Duration::from_millis(50);
@@ -54,6 +54,7 @@ impl Shards {
         // The version of the map at the last failure, the pause after it, and its end.
         let mut failed: Option<(u64, Duration, Instant)> = None;
         let mut failures = 0;
+        let mut busy = None;
         self.as_leader(Job::SlotMove, |routes| {
             let may_drive = routes.own.shard == FIRST_SHARD
                 && routes.own.is_active()
@@ -70,7 +71,7 @@ impl Shards {
             {
                 return false;
             }
-            let Err(problem) = self.do_task(&task, &routes.map, failures) else {
+            let Err(problem) = self.do_task(&task, &routes.map, failures, &mut busy) else {
                 if is_start {
                     failed = None;
                 }
@@ -100,10 +101,22 @@ impl Shards {
         });
     }
 
-    fn do_task(&self, task: &Task, known: &Map, failures: usize) -> Result<(), String> {
+    /// `busy` is the slot that has aborted an earlier move. It moves next, and alone.
+    fn do_task(
+        &self,
+        task: &Task,
+        known: &Map,
+        failures: usize,
+        busy: &mut Option<BusySlot>,
+    ) -> Result<(), String> {
         match task {
             Task::Start(wanted) => {
-                let new = &self.admit(wanted, known)?;
+                let alone = busy.take_if(|BusySlot(slot)| wanted.slots.contains(*slot));
+                let mut new = self.admit(wanted, known)?;
+                if let Some(BusySlot(slot)) = alone {
+                    new = self.admit(&Move { slots: Slots::from_iter([slot]), ..*wanted }, known)?;
+                }
+                let new = &new;
                 for shard in [new.from, new.to] {
                     self.copy_shared(shard, self.deadline())?;
                     let served = self.call(shard, command("shardslots", []), self.deadline())?;
@@ -131,7 +144,10 @@ impl Shards {
                 let exported = self.perform_in(new.from, &ShardTask::Export(new.clone()));
                 match self.finish(new)? {
                     Decision::Owned(_) => Ok(()),
-                    Decision::Aborted => exported.and(Err(format!("move {} was aborted", new.number))),
+                    Decision::Aborted => {
+                        *busy = Some(exported?.ok_or_else(|| format!("move {} was aborted", new.number))?);
+                        Ok(())
+                    }
                 }
             }
             Task::Settle(open) => self.finish(open).map(drop),
@@ -172,7 +188,7 @@ impl Shards {
         }
     }
 
-    pub fn perform_in(&self, shard: ShardId, task: &ShardTask) -> Result<(), String> {
+    pub fn perform_in(&self, shard: ShardId, task: &ShardTask) -> Result<Option<BusySlot>, String> {
         if self.is_own(shard) { self.perform(task) } else { self.leaders.perform_there(shard, task) }
     }
 

@@ -6,7 +6,9 @@
 //! ```
 //!
 //! A client waits for the throttle, for the commits of `Freeze`, `Own` and `End`, and for the
-//! [rest](super::pace). If the rest would take too long, the move is aborted.
+//! [rest](super::pace). If the rest would take too long, a move of several slots is aborted, and
+//! the driver tries fewer. A single slot stays frozen as long as its rest needs, so each slot
+//! moves in the end.
 //!
 //! The shards compare the count and the checksum of the parts, because a hash of all keys would
 //! need a pass during the freeze.
@@ -23,10 +25,10 @@ use kv_store::keyspace::{Pin, View, is_hidden};
 use kv_values::tunable::Tunable;
 
 use super::mirror::Mirror;
-use super::outbox::{Outbox, Purpose, TOO_BUSY, step_with};
-use super::{ShardTask, Shards};
+use super::outbox::{Outbox, Purpose, Rest, TOO_BUSY, step_with};
+use super::{BusySlot, ShardTask, Shards};
 
-/// The number of rounds after which a move is aborted if many changes remain.
+/// The number of rounds after which the export stops waiting for the changes to become few.
 const MAX_ROUNDS: usize = 32;
 
 /// The first and the longest pause for writers while the changes do not become fewer.
@@ -39,20 +41,21 @@ const CLEAN_KEYS: Tunable = Tunable::new(1024, &[3, 1024]);
 const PAUSE: Duration = Duration::from_micros(500);
 
 impl Shards {
-    /// Does a task in this node's shard.
-    pub fn perform(&self, task: &ShardTask) -> Result<(), String> {
+    /// Does a task in this node's shard. Returns the slot that has aborted a move, if one has.
+    pub fn perform(&self, task: &ShardTask) -> Result<Option<BusySlot>, String> {
+        let mut busy = None;
         match task {
-            ShardTask::Clean(number) => self.clean(*number),
-            ShardTask::Export(open) => match self.export(open) {
-                Ok(target) => self.end(open, &target).map(drop),
-                Err(problem) if self.settle(open)? == Decision::Aborted => Err(problem),
-                Err(_) => Ok(()),
+            ShardTask::Clean(number) => self.clean(*number).map(|()| None),
+            ShardTask::Export(open) => match self.export(open, &mut busy) {
+                Ok(target) => self.end(open, &target).map(|_| None),
+                Err(problem) if self.settle(open)? == Decision::Aborted => busy.map(Some).ok_or(problem),
+                Err(_) => Ok(None),
             },
         }
     }
 
-    /// Returns the ownership of the target after `Own`.
-    fn export(&self, open: &Move) -> Result<Ownership, String> {
+    /// Returns the ownership of the target after `Own`. Sets `busy` if a slot outruns the move.
+    fn export(&self, open: &Move, busy: &mut Option<BusySlot>) -> Result<Ownership, String> {
         let capture = self.group.store.capture.open(&open.slots).ok_or("an earlier export has not ended")?;
         self.step(open.from, &Step::Offer(open.clone()))?;
         self.step(open.to, &Step::Begin(open.clone()))?;
@@ -61,35 +64,66 @@ impl Shards {
         let (pin, _) = self.take(&capture, self.deadline())?;
         mirror.add_slots(&pin, &open.slots)?;
         drop(pin);
-        self.catch_up(&capture, &mut mirror)?;
+        let time = self.add_all_changes(open, &capture, &mut mirror).inspect_err(|problem| {
+            *busy = mirror.outbox.busy_slot().filter(|_| problem == TOO_BUSY).map(BusySlot);
+        })?;
+        mirror.outbox.close(time)
+    }
+
+    /// Catches up, freezes the slots, and adds the rest. Returns the time for `Own`.
+    fn add_all_changes(
+        &self,
+        open: &Move,
+        capture: &Listener<'_>,
+        mirror: &mut Mirror<'_>,
+    ) -> Result<u64, String> {
+        let is_single = open.slots.len() == 1;
+        if !self.catch_up(capture, mirror)? {
+            if !is_single {
+                return Err(TOO_BUSY.to_owned());
+            }
+            mirror.outbox.flush()?;
+        }
         self.step(open.from, &Step::Freeze { number: open.number })?;
         capture.set_throttle(Duration::ZERO);
-        mirror.outbox.begin_last_batch();
-        let deadline = self.deadline();
+        mirror.outbox.begin_rest(if is_single { Rest::Unlimited } else { Rest::Limited });
+        let mut deadline = self.deadline();
         let pin = loop {
-            let (pin, changed) = self.take(&capture, deadline)?;
+            let (pin, changed) = self.take(capture, deadline)?;
+            let began = time::now();
             mirror.add_changes(&pin, changed)?;
+            deadline += time::now().saturating_duration_since(began);
             if pin.routes().is_some_and(|routes| routes.own.moving(Phase::Frozen) == Some(open)) {
                 break pin;
             }
             self.wait(deadline)?;
         };
         mirror.add_deadlines(&pin)?;
-        mirror.outbox.close(pin.time())
+        if mirror.outbox.holds_rest() {
+            return Ok(pin.time());
+        }
+        // After a long rest, the target would take the time of the pin for a wrong clock.
+        mirror.outbox.flush()?;
+        Ok(pin.time().max(self.group.stamp()))
     }
 
-    /// Sends the changes in rounds, until those of one round are few. These stay in the outbox:
-    /// while they travelled, many more could come.
-    fn catch_up(&self, capture: &Listener<'_>, mirror: &mut Mirror<'_>) -> Result<(), String> {
+    /// Sends the changes in rounds, and returns whether those of one round have become few. These
+    /// stay in the outbox: while they travelled, many more could come.
+    fn catch_up(&self, capture: &Listener<'_>, mirror: &mut Mirror<'_>) -> Result<bool, String> {
         let mut former = mirror.outbox.take_added();
         let mut throttle = Duration::ZERO;
         for _ in 0..MAX_ROUNDS {
             mirror.outbox.flush()?;
+            mirror.outbox.begin_round();
             let (pin, changed) = self.take(capture, self.deadline())?;
             mirror.add_changes(&pin, changed)?;
             let added = mirror.outbox.take_added();
             if mirror.outbox.is_small(added) {
-                return Ok(());
+                return Ok(true);
+            }
+            let has_no_remedy = throttle == THROTTLE_PAUSES[1] && added.weight() >= former.weight();
+            if has_no_remedy && mirror.outbox.busy_slot().is_some() {
+                break;
             }
             if added.weight() > former.weight() / 2 {
                 throttle = (2 * throttle).clamp(THROTTLE_PAUSES[0], THROTTLE_PAUSES[1]);
@@ -98,7 +132,7 @@ impl Shards {
             }
             former = added;
         }
-        Err(TOO_BUSY.to_owned())
+        Ok(false)
     }
 
     /// Reports to the source what `target` has decided, and at which time.

@@ -28,6 +28,9 @@ use super::outbox::{Outbox, PART_BYTES};
 const BUSY_BYTES: usize = 1 << 10;
 const MAX_BUSY_VALUES: usize = 1024;
 
+/// A longer string is sent in pieces, so that no call to the target outlasts its timeout.
+const PIECE_BYTES: usize = 256 << 10;
+
 pub(super) struct Mirror<'a> {
     pub(super) outbox: Outbox<'a>,
     /// The large values, as the target has them, by database and key.
@@ -130,7 +133,13 @@ impl<'a> Mirror<'a> {
             }
             _ => {
                 let value = value.string().expect("it is a string");
-                self.outbox.add(&Effect::Set { database, key, value, deadline })
+                let (first, rest) = value.split_at(value.len().min(PIECE_BYTES));
+                self.outbox.add(&Effect::Set { database, key: &key[..], value: first, deadline })?;
+                (PIECE_BYTES..).step_by(PIECE_BYTES).zip(rest.chunks(PIECE_BYTES)).try_for_each(
+                    |(offset, bytes)| {
+                        self.outbox.add(&Effect::Patch { database, key: &key[..], offset, bytes })
+                    },
+                )
             }
         }
     }

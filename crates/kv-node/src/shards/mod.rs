@@ -29,7 +29,7 @@
 //! 3. The source sends the keys of a pinned revision in numbered parts, and then those that have
 //!    changed (`export.rs`).
 //! 4. When few changes remain (`pace.rs`), the source commits `Freeze`. Commands for the slots are
-//!    not executed, and their routers retry.
+//!    not executed, and their routers retry. A single slot is frozen even if many changes remain.
 //! 5. The target gets the rest, compares the number and checksum of the parts, and commits `Own`.
 //!    **This entry transfers the ownership.**
 //! 6. The source commits `End`, and redirects to the target from then on. The driver updates the
@@ -77,7 +77,7 @@ mod tests;
 
 pub(crate) use driver::record;
 pub(crate) use router::Backoff;
-pub use router::Port;
+pub use router::{Port, is_refused_by_shards};
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -132,7 +132,7 @@ pub trait Leaders: Send + Sync {
     }
 
     /// Has the leader of another shard [perform](Shards::perform) a task, once.
-    fn perform_there(&self, shard: ShardId, task: &ShardTask) -> Result<(), String>;
+    fn perform_there(&self, shard: ShardId, task: &ShardTask) -> Result<Option<BusySlot>, String>;
 }
 
 /// Work that passes over all keys of a shard.
@@ -144,16 +144,28 @@ pub enum ShardTask {
     Clean(u64),
 }
 
+/// A slot whose changes alone outrun the target. It has aborted a move of several slots, and is to
+/// move alone.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct BusySlot(u16);
+
 /// All shards, as one node reaches them.
 pub struct Shards {
     group: Arc<Group>,
     leaders: Arc<dyn Leaders>,
     known_scripts: KnownScripts,
+    /// The setting `split_requests`.
+    splits_requests: bool,
 }
 
 impl Shards {
-    pub fn new(group: &Arc<Group>, leaders: Arc<dyn Leaders>) -> Arc<Shards> {
-        Arc::new(Shards { group: Arc::clone(group), leaders, known_scripts: KnownScripts::default() })
+    pub fn new(group: &Arc<Group>, leaders: Arc<dyn Leaders>, splits_requests: bool) -> Arc<Shards> {
+        Arc::new(Shards {
+            group: Arc::clone(group),
+            leaders,
+            known_scripts: KnownScripts::default(),
+            splits_requests,
+        })
     }
 
     pub fn start(self: &Arc<Self>) {
@@ -278,7 +290,7 @@ impl Leaders for Gatherer {
         self.dispatcher.clients().has_left(client, since)
     }
 
-    fn perform_there(&self, shard: ShardId, task: &ShardTask) -> Result<(), String> {
-        self.dispatcher.perform_in(shard, kv_protocol::slots::encode(task))
+    fn perform_there(&self, shard: ShardId, task: &ShardTask) -> Result<Option<BusySlot>, String> {
+        kv_protocol::slots::decode(&self.dispatcher.perform_in(shard, kv_protocol::slots::encode(task))?)
     }
 }

@@ -1,6 +1,8 @@
 //! `Outbox`: brings effects into the log of a shard. Each *part* of them becomes an entry, and a
 //! *batch* of parts travels in one call, which keeps their order. The [`Pace`] sizes the batches.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use fiber_runtime::time;
 use kv_protocol::command::Program;
@@ -21,7 +23,7 @@ const PART_RECORDS: usize = 1024;
 
 /// Why a move is aborted whose pause would be too long.
 pub(super) const TOO_BUSY: &str = "clients change the moving slots faster than the target takes the changes. \
-     Fewer slots are tried; if that does not help, reduce the writes to them";
+     Fewer slots are tried";
 
 /// What the effects are for.
 #[derive(Clone, Copy)]
@@ -32,6 +34,15 @@ pub(super) enum Purpose {
         checksum: u32,
     },
     Clean,
+}
+
+/// What happens if the rest of a move, for which clients wait, does not fit into one batch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rest {
+    /// The move fails with [`TOO_BUSY`].
+    Limited,
+    /// The rest travels in as many batches as it needs.
+    Unlimited,
 }
 
 pub(super) struct Outbox<'a> {
@@ -49,8 +60,10 @@ pub(super) struct Outbox<'a> {
     unsent: Load,
     /// What was added since [`Outbox::take_added`].
     added: Load,
-    /// See [`Outbox::begin_last_batch`].
-    is_last_batch: bool,
+    /// What was added since [`Outbox::begin_round`], by slot.
+    round: Option<BTreeMap<u16, Load>>,
+    /// Set while the outbox holds the rest back: see [`Outbox::begin_rest`].
+    rest: Option<Rest>,
 }
 
 impl<'a> Outbox<'a> {
@@ -73,7 +86,8 @@ impl<'a> Outbox<'a> {
             batch: Vec::new(),
             unsent: Load::default(),
             added: Load::default(),
-            is_last_batch: false,
+            round: None,
+            rest: None,
         };
         outbox.end_part();
         outbox.send()?;
@@ -83,7 +97,12 @@ impl<'a> Outbox<'a> {
     /// Adds an effect. If the batch is full, it is sent first.
     pub(super) fn add(&mut self, effect: &Effect<impl AsRef<[u8]>>) -> Result<(), String> {
         self.add_unlimited(effect)?;
-        if self.is_last_batch && !self.pace.takes(self.unsent, 2) { Err(TOO_BUSY.to_owned()) } else { Ok(()) }
+        match self.rest.filter(|_| !self.pace.takes(self.unsent, 2)) {
+            Some(Rest::Limited) => return Err(TOO_BUSY.to_owned()),
+            Some(Rest::Unlimited) => self.rest = None,
+            None => {}
+        }
+        Ok(())
     }
 
     /// Adds an effect without the limit of the last batch, for effects that no retry would make
@@ -93,7 +112,7 @@ impl<'a> Outbox<'a> {
         let ends_rename = self.ends_with_copy && matches!(effect, Effect::Remove { .. });
         if (self.part.len() >= PART_BYTES.get() || self.part_records >= PART_RECORDS) && !ends_rename {
             self.end_part();
-            if self.pace.is_full(self.unsent) && !self.is_last_batch {
+            if self.pace.is_full(self.unsent) && !self.holds_rest() {
                 self.send()?;
             } else {
                 fiber_runtime::yield_now();
@@ -108,6 +127,9 @@ impl<'a> Outbox<'a> {
         self.ends_with_copy = matches!(effect, Effect::Copy { .. });
         self.unsent.add(load);
         self.added.add(load);
+        if let (Some(round), Some((_, key))) = (&mut self.round, effect.key()) {
+            round.entry(slots::slot(key.as_ref())).or_default().add(load);
+        }
         Ok(())
     }
 
@@ -130,10 +152,26 @@ impl<'a> Outbox<'a> {
         self.pace.takes(load, 1)
     }
 
-    /// From now on clients wait. Nothing is sent before [`Outbox::close`], and an effect that would
-    /// make them wait too long is refused.
-    pub(super) fn begin_last_batch(&mut self) {
-        self.is_last_batch = true;
+    /// Begins to count the effects of a round by slot.
+    pub(super) fn begin_round(&mut self) {
+        self.round = Some(BTreeMap::new());
+    }
+
+    /// Returns the slot with the most effects in this round, unless these are few.
+    pub(super) fn busy_slot(&self) -> Option<u16> {
+        let (slot, load) = self.round.as_ref()?.iter().max_by_key(|(_, load)| load.weight())?;
+        (!self.is_small(*load)).then_some(*slot)
+    }
+
+    /// From now on clients wait. While the rest fits into one batch, nothing is sent before
+    /// [`Outbox::close`].
+    pub(super) fn begin_rest(&mut self, rest: Rest) {
+        self.rest = Some(rest);
+    }
+
+    /// Whether the rest has begun, and fits into one batch so far.
+    pub(super) fn holds_rest(&self) -> bool {
+        self.rest.is_some()
     }
 
     /// Sends the rest with the last step, and returns the ownership after it. `time` is that of the

@@ -1,8 +1,9 @@
 //! The router sends each program of a batch to the shard that owns its slot, and returns the
 //! answers in order.
 //!
-//! The programs for one shard keep their order, and so do those of one slot while it moves.
-//! Different shards work at the same time. A program is sent again only after [`Redirect`].
+//! The programs for one shard keep their order, and so do those of one slot while it moves. The
+//! [`Mode`] says whether different shards may work at the same time. A program is sent again only
+//! after [`Redirect`].
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -31,6 +32,23 @@ pub enum Port {
     Plain,
     /// The node answers for its own shard, and with [`Redirect`] for the slots of others.
     Cluster,
+}
+
+/// What the router promises for a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// The promises of one Redis. A command is atomic or refused, and a program starts after the
+    /// earlier ones of other shards have their answers.
+    Ordered,
+    /// Each key is linearizable. Commands are split by slot, and all shards work at the same time.
+    Split,
+    /// See [`Port::Cluster`].
+    Cluster,
+}
+
+/// Whether an answer refuses, because of the shards, a request that one Redis would execute.
+pub fn is_refused_by_shards(answer: &Answer<Program>) -> bool {
+    matches!(answer, Ok(Reply::Error(error)) if error.starts_with("CROSSSLOT ") || error == NOT_LOCAL)
 }
 
 /// Growing pauses between attempts, until a deadline.
@@ -74,12 +92,28 @@ impl Shards {
     /// `NodeApi::run`.
     #[inline]
     pub fn run(&self, batch: &[Program], options: &RequestOptions, port: Port) -> Answers {
+        let mode = match port {
+            Port::Plain if self.splits_requests => Mode::Split,
+            Port::Plain => Mode::Ordered,
+            Port::Cluster => Mode::Cluster,
+        };
+        self.run_as(batch, options, mode)
+    }
+
+    /// Executes the first programs of a clerk's batch, at least one. A clerk relies only on the
+    /// order for each key.
+    pub fn run_for_clerk(&self, batch: &[Program], options: &RequestOptions) -> Answers {
+        self.run_as(batch, options, Mode::Split)
+    }
+
+    #[inline]
+    fn run_as(&self, batch: &[Program], options: &RequestOptions, mode: Mode) -> Answers {
         if self.routes().is_some() {
-            return self.route(batch, options, port).into();
+            return self.route(batch, options, mode).into();
         }
         let answers = self.leaders.run_here(batch, options);
         if matches!(answers.last(), Some(Err(_))) {
-            self.follow_redirect(batch, options, port, answers.into_vec()).into()
+            self.follow_redirect(batch, options, mode, answers.into_vec()).into()
         } else {
             answers
         }
@@ -92,7 +126,7 @@ impl Shards {
         &self,
         batch: &[Program],
         options: &RequestOptions,
-        port: Port,
+        mode: Mode,
         mut answers: Vec<Answer<Program>>,
     ) -> Vec<Answer<Program>> {
         let mut backoff = Backoff::new(*options);
@@ -105,7 +139,7 @@ impl Shards {
                 return vec![Err(error)];
             }
             if self.routes().is_some() {
-                return self.route(batch, options, port);
+                return self.route(batch, options, mode);
             }
             answers = self.leaders.run_here(batch, options).into_vec();
         }
@@ -113,24 +147,32 @@ impl Shards {
 
     /// Routes and executes the first programs of a batch in a cluster with shards.
     #[inline(never)]
-    fn route(&self, batch: &[Program], &options: &RequestOptions, port: Port) -> Vec<Answer<Program>> {
+    fn route(&self, batch: &[Program], &options: &RequestOptions, mode: Mode) -> Vec<Answer<Program>> {
         let mut routes =
-            batch.iter().take(MAX_PROGRAMS).map(|program| Route::of(program, port == Port::Plain));
+            batch.iter().take(MAX_PROGRAMS).map(|program| Route::of(program, mode != Mode::Cluster));
         let slots: Vec<Option<u16>> = match routes.next() {
             None => return Vec::new(),
-            Some(Route::Refused) => return vec![Ok(Reply::Error(CROSS_SLOT.into()))],
-            Some(Route::MultiShard) => return vec![self.run_multi_shard(&batch[0], options)],
-            Some(Route::All) => return vec![self.everywhere(&batch[0], options)],
-            Some(Route::Shared) => return vec![self.change_shared(&batch[0], options, port)],
+            Some(Route::MultiShard) if mode == Mode::Split => {
+                return vec![self.run_multi_shard(&batch[0], options)];
+            }
+            Some(Route::Refused | Route::MultiShard) => return vec![Ok(Reply::Error(CROSS_SLOT.into()))],
+            Some(Route::All) => return vec![self.everywhere(&batch[0], options, mode)],
+            Some(Route::Shared) => return vec![self.change_shared(&batch[0], options, mode)],
             // A message that is published after a write must not overtake it.
             Some(Route::Any) => vec![None; 1 + routes.take_while(|route| *route == Route::Any).count()],
             Some(Route::Slot(first)) => {
-                let others =
-                    routes.map_while(|route| if let Route::Slot(slot) = route { Some(slot) } else { None });
+                // Programs beyond the first one of another shard would be routed in vain.
+                let known = self.routes().filter(|_| mode == Mode::Ordered);
+                let owner = |slot| known.as_ref().and_then(|known| known.owner(slot));
+                let first_owner = owner(first);
+                let others = routes.map_while(|route| match route {
+                    Route::Slot(slot) if owner(slot) == first_owner => Some(slot),
+                    _ => None,
+                });
                 [first].into_iter().chain(others).map(Some).collect()
             }
         };
-        self.scatter(&batch[..slots.len()], slots, options, port)
+        self.scatter(&batch[..slots.len()], slots, options, mode)
     }
 
     /// Executes programs at the owners of their slots. Returns all answers, or those up to an index
@@ -140,10 +182,10 @@ impl Shards {
         batch: &[Program],
         slots: Vec<Option<u16>>,
         options: RequestOptions,
-        port: Port,
+        mode: Mode,
     ) -> Vec<Answer<Program>> {
         let answers = vec![None; batch.len()];
-        let mut work = Scattered { batch, slots, answers, hints: BTreeMap::new(), bytes: 0, port };
+        let mut work = Scattered { batch, slots, answers, hints: BTreeMap::new(), bytes: 0, mode };
         let mut backoff = Backoff::new(options);
         let mut redirections = 0;
         let mut scratch = Scratch::default();
@@ -173,10 +215,12 @@ impl Shards {
                 if let Some(Redirect { owner, .. }) = work.note(&routes, shard, &indices, answers) {
                     redirections += 1;
                     must_wait |= owner.is_none()
-                        || (port == Port::Plain && redirections > 2 * routes.map.shards.len());
+                        || (mode != Mode::Cluster && redirections > 2 * routes.map.shards.len());
                 }
             }
-            if work.bytes >= options.reply_bytes {
+            // In order, the caller sees each answer before a later program goes to another shard.
+            let has_prefix = mode == Mode::Ordered && work.answers[0].is_some();
+            if has_prefix || work.bytes >= options.reply_bytes {
                 work.shorten();
             }
             let limit = self.group.config.bounds.reply_bytes;
@@ -189,7 +233,10 @@ impl Shards {
             let is_charged = scratch.set(&self.group.store.budget, Part::Replies, 2 * work.bytes);
             if !is_charged {
                 work.fail(&Error::Rejected { message: format!("the command {OVER_BUDGET}") });
-            } else if must_wait && let Err(error) = backoff.pause_for_client(self) {
+            } else if must_wait
+                && !has_prefix
+                && let Err(error) = backoff.pause_for_client(self)
+            {
                 work.fail(&error);
             }
         }
@@ -209,7 +256,7 @@ struct Scattered<'a> {
     hints: BTreeMap<u16, ShardId>,
     /// The size of the answers so far, in bytes.
     bytes: usize,
-    port: Port,
+    mode: Mode,
 }
 
 impl Scattered<'_> {
@@ -217,12 +264,16 @@ impl Scattered<'_> {
     fn open_by_shard(&self, routes: &Routes) -> BTreeMap<ShardId, Vec<usize>> {
         let mut groups: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
         for index in (0..self.answers.len()).filter(|index| self.answers[*index].is_none()) {
-            let slot = if self.port == Port::Plain { self.slots[index] } else { None };
+            let slot = if self.mode == Mode::Cluster { None } else { self.slots[index] };
             let owner = slot.and_then(|slot| {
                 let hint = self.hints.get(&slot).filter(|hint| routes.map.shards.contains_key(hint));
                 hint.copied().or_else(|| routes.owner(slot))
             });
-            groups.entry(owner.unwrap_or(routes.own.shard)).or_default().push(index);
+            let shard = owner.unwrap_or(routes.own.shard);
+            if self.mode == Mode::Ordered && !groups.is_empty() && !groups.contains_key(&shard) {
+                break;
+            }
+            groups.entry(shard).or_default().push(index);
         }
         groups
     }
@@ -273,7 +324,7 @@ impl Scattered<'_> {
             self.set_answer(index, Ok(Reply::Error(NOT_LOCAL.into())));
             return None;
         }
-        if self.port == Port::Plain {
+        if self.mode != Mode::Cluster {
             // Programs without keys that follow must not overtake this one.
             if self.slots.get(index + 1) == Some(&None) {
                 self.answers.truncate(index + 1);

@@ -11,8 +11,9 @@ use kv_protocol::command::{Call, Error, Program, Reply};
 use kv_protocol::slots::{FIRST_SHARD, ShardId};
 use kv_store::redis;
 
+use super::router::Mode;
 use super::spread::in_part;
-use super::{Port, Shards, command, unexpected, word, words};
+use super::{Shards, command, unexpected, word, words};
 use crate::group::{Answer, Operation, RequestOptions};
 
 /// The capacity of [`KnownScripts`]. Beyond it, all are forgotten.
@@ -46,7 +47,7 @@ impl Shards {
         &self,
         program: &Program,
         options: RequestOptions,
-        port: Port,
+        mode: Mode,
     ) -> Answer<Program> {
         let batch = std::slice::from_ref(program);
         let name = |call: &Call| redis::find(&&call.words[..]).map_or("", |spec| spec.name);
@@ -62,7 +63,7 @@ impl Shards {
         let mut reply = self.run_in(FIRST_SHARD, batch, options).remove(0)?;
         let first = program.calls().first().map_or("", name);
         // Cluster clients send it to each shard, and the first one has deleted it for all.
-        if port == Port::Cluster
+        if mode == Mode::Cluster
             && first == "function|delete"
             && reply == Reply::Error(redis::NO_LIBRARY.into())
         {

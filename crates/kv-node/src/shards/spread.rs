@@ -1,5 +1,6 @@
-//! Commands of the plain port that need several shards. Each key is linearizable, and the whole is
-//! not atomic.
+//! Commands of the plain port that need several shards. With [`Mode::Split`], each key is
+//! linearizable, and the whole is not atomic. With [`Mode::Ordered`], a read of all keys is checked
+//! against a second look at all shards, and a flush is refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +12,32 @@ use kv_protocol::slots::{Redirect, SLOTS, ShardId, Slots, slot};
 use kv_store::redis::spec::LUA;
 use kv_store::redis::{self, Spec};
 
-use super::router::Backoff;
-use super::{Port, Shards, command};
+use super::router::{Backoff, Mode};
+use super::{Shards, command};
 use crate::group::{Answer, RequestOptions};
+
+/// The attempts at an atomic read of all shards. After the last one, the command is refused.
+const READ_ATTEMPTS: usize = 4;
+
+const NO_ATOMIC_FLUSH: &str = "CROSSSLOT a flush of all shards is not atomic: send it to the cluster port of \
+     each shard, or set split_requests=on";
+
+const NO_ATOMIC_READ: &str = "CROSSSLOT the shards kept changing while their keys were read: use SCAN, or set \
+     split_requests=on";
+
+/// The replies of all shards to one command.
+#[derive(Default)]
+struct Collected {
+    replies: Vec<Reply>,
+    /// The slots and the revision of each shard that serves slots. Empty after an error reply.
+    states: Vec<Bytes>,
+}
+
+impl Collected {
+    fn error(reply: Reply) -> Collected {
+        Collected { replies: vec![reply], states: Vec::new() }
+    }
+}
 
 fn row(program: &Program) -> (&Call, &'static Spec) {
     let call = &program.calls()[0];
@@ -47,7 +71,7 @@ impl Shards {
             .map(|(words, indices)| (Program::Single(Call { database: *database, words }), indices))
             .unzip();
         let answers =
-            self.scatter(&batch, slots, RequestOptions { reply_bytes: usize::MAX, ..options }, Port::Plain);
+            self.scatter(&batch, slots, RequestOptions { reply_bytes: usize::MAX, ..options }, Mode::Split);
         let has_failed = |answer: &&Answer<Program>| matches!(answer, Err(_) | Ok(Reply::Error(_)));
         if let Some(failure) = answers.iter().find(has_failed) {
             let may_have_effect = |it| !has_failed(&it) || matches!(it, Err(Error::OutcomeUnknown { .. }));
@@ -70,7 +94,12 @@ impl Shards {
     }
 
     /// Executes a command about all keys, or about all scripts, in every shard.
-    pub(super) fn everywhere(&self, program: &Program, options: RequestOptions) -> Answer<Program> {
+    pub(super) fn everywhere(
+        &self,
+        program: &Program,
+        options: RequestOptions,
+        mode: Mode,
+    ) -> Answer<Program> {
         let (call, spec) = row(program);
         let replies = if spec.name == redis::DATABASE_RULES {
             // A shard without slots has a copy of the users, too.
@@ -85,8 +114,13 @@ impl Shards {
             let replies =
                 at_once(self.ids(false), run).into_iter().flatten().collect::<Result<Vec<_>, _>>()?;
             Some(replies).filter(|all| !all.is_empty()).ok_or(Error::refused(Refusal::NoLeader))?
+        } else if mode == Mode::Split || spec.name == "scan" {
+            // Redis promises no more for a scan than that it finds the keys which stay.
+            self.for_all_slots(&command("shardslots", []), call, spec.writes(), options)?.replies
+        } else if spec.writes() {
+            return Ok(Reply::Error(NO_ATOMIC_FLUSH.into()));
         } else {
-            self.for_all_slots(call, spec.writes(), options)?
+            self.read_at_one_moment(call, spec, options)?
         };
         let is_error = |reply: &Reply| matches!(reply, Reply::Error(_));
         Ok(match spec.name {
@@ -123,34 +157,66 @@ impl Shards {
         routes.collect()
     }
 
+    /// Returns the replies of all shards to a read. If no shard has changed between its reply and a
+    /// second look, all replies were true when the second look began.
+    fn read_at_one_moment(
+        &self,
+        call: &Call,
+        spec: &Spec,
+        options: RequestOptions,
+    ) -> Result<Vec<Reply>, Error> {
+        let state = command("shardslots", [Bytes::from("revision")]);
+        let options = RequestOptions { may_share: false, ..options };
+        for _ in 0..READ_ATTEMPTS {
+            let Collected { replies, states } = self.for_all_slots(&state, call, false, options)?;
+            let has_random_key = spec.name == "randomkey" && replies.iter().any(|it| *it != Reply::Null);
+            if states.len() <= 1
+                || has_random_key
+                || self.for_all_slots(&state, &state.calls()[0], false, options)?.states == states
+            {
+                return Ok(replies);
+            }
+        }
+        Ok(vec![Reply::Error(NO_ATOMIC_READ.into())])
+    }
+
     /// Executes a command in all shards until it has met each slot: a read exactly once, a flush at
-    /// least once. A slot that moves meanwhile may be met twice or never.
-    fn for_all_slots(&self, call: &Call, writes: bool, options: RequestOptions) -> Result<Vec<Reply>, Error> {
-        let calls = vec![command("shardslots", []).calls()[0].clone(), call.clone()];
+    /// least once. `state` is the form of `SHARDSLOTS` that runs with it.
+    fn for_all_slots(
+        &self,
+        state: &Program,
+        call: &Call,
+        writes: bool,
+        options: RequestOptions,
+    ) -> Result<Collected, Error> {
+        let calls = vec![state.calls()[0].clone(), call.clone()];
         let program = [Program::Transaction { watched: Vec::new(), calls }];
         let mut backoff = Backoff::new(options);
         let mut met = Slots::default();
         let mut shards = self.ids(true);
         loop {
-            let mut replies = Vec::new();
+            let mut collected = Collected::default();
             let mut count = 0;
             let mut failure = None;
             for answer in at_once(shards, |shard| self.run_in(shard, &program, options).remove(0)) {
                 match answer.map(|reply| <[Reply; 2]>::try_from(items(reply))) {
-                    Ok(Ok([Reply::Bulk(slots), reply])) if !matches!(reply, Reply::Error(_)) => {
-                        let slots: Slots = String::from_utf8_lossy(&slots).parse().unwrap_or_default();
+                    Ok(Ok([Reply::Bulk(state), reply])) if !matches!(reply, Reply::Error(_)) => {
+                        let text = String::from_utf8_lossy(&state);
+                        let slots: Slots =
+                            text.split(' ').next().and_then(|it| it.parse().ok()).unwrap_or_default();
                         met = met.with(&slots);
                         count += slots.len();
-                        replies.push(reply);
+                        collected.replies.push(reply);
+                        collected.states.extend((!slots.is_empty()).then(|| state.clone()));
                     }
-                    Ok(Ok([_, error])) => return Ok(vec![error]),
-                    Ok(Err(error)) => return Ok(error),
+                    Ok(Ok([error @ Reply::Error(_), _] | [_, error])) => return Ok(Collected::error(error)),
+                    Ok(Err(replies)) => return Ok(Collected { replies, states: Vec::new() }),
                     Err(error) if Redirect::of_error(&error).is_some() => {}
                     Err(error) => failure = Some(error),
                 }
             }
             if met.len() == usize::from(SLOTS) && (writes || count == usize::from(SLOTS)) {
-                return Ok(replies);
+                return Ok(collected);
             }
             if let Err(error) = failure.map_or_else(|| backoff.pause_for_client(self), Err) {
                 return Err(if writes && !met.is_empty() { in_part(error) } else { error });

@@ -14,7 +14,7 @@ use fiber_runtime::{spawn, time};
 use kv_protocol::command::{APPLICATION_VERSION, Call, Error, Program, Refusal, Reply};
 use kv_protocol::slots::{self, Map, ShardId, Slots, slot};
 
-use super::{Leaders, Port, ShardTask, Shards, command, word};
+use super::{BusySlot, Leaders, Port, ShardTask, Shards, command, word};
 use crate::group::testing::{Network, Record, below, check, millis, numbers};
 use crate::group::{Answer, Answers, Group, RequestOptions};
 use crate::testing::simulation;
@@ -33,6 +33,7 @@ const CHAOS: Duration = Duration::from_secs(12);
 
 struct World {
     shards: Vec<Arc<Network>>,
+    splits_requests: bool,
     is_calm: AtomicBool,
     history: Mutex<Vec<Record>>,
     /// For each shard: the newest index that a node has applied, and the slots that it serves then.
@@ -153,7 +154,7 @@ fn step_of(program: &Program) -> Option<String> {
 
 impl Node {
     fn shards(&self) -> Arc<Shards> {
-        Shards::new(&self.group, Arc::new(self.clone()))
+        Shards::new(&self.group, Arc::new(self.clone()), self.world.splits_requests)
     }
 }
 
@@ -193,7 +194,7 @@ impl Leaders for Node {
         answers
     }
 
-    fn perform_there(&self, shard: ShardId, task: &ShardTask) -> Result<(), String> {
+    fn perform_there(&self, shard: ShardId, task: &ShardTask) -> Result<Option<BusySlot>, String> {
         let node = self.world.node(shard, self.world.leader(shard).ok_or("no leader")?);
         let task = task.clone();
         // It goes on if its caller dies.
@@ -241,11 +242,12 @@ fn send(world: &Arc<World>) {
         is_refused: true,
     };
     world.history.lock().unwrap().extend(plans.iter().map(record));
-    let answers = world.any_node().shards().run(
-        &batch,
-        &RequestOptions::until(began + Duration::from_secs(4)),
-        Port::Plain,
-    );
+    let shards = world.any_node().shards();
+    let options = RequestOptions::until(began + Duration::from_secs(4));
+    let mut answers = Vec::new();
+    while answers.len() < batch.len() && answers.iter().all(Result::is_ok) {
+        answers.extend(shards.run(&batch[answers.len()..], &options, Port::Plain));
+    }
     for (record, answer) in world.history.lock().unwrap()[first..].iter_mut().zip(answers) {
         record.is_refused = matches!(answer, Err(Error::NotExecuted { .. }));
         match answer {
@@ -260,6 +262,7 @@ fn send(world: &Arc<World>) {
 fn start(seed: u64) -> Arc<World> {
     let world = Arc::new(World {
         shards: (0..3).map(|_| Network::start(seed, APPLICATION_VERSION, below(2000) as u64)).collect(),
+        splits_requests: seed.is_multiple_of(2),
         is_calm: AtomicBool::new(true),
         history: Mutex::default(),
         served: Mutex::new(vec![Default::default(); 3]),
@@ -333,8 +336,7 @@ fn verify(world: &Arc<World>) -> Result<Covered, String> {
         }
     };
     let began = time::now();
-    let reply = insist(world, &single(["MGET"].into_iter().chain(KEYS)));
-    let Reply::Array(values) = reply else { panic!("{reply:?}") };
+    let values = KEYS.map(|key| insist(world, &single(["GET", key])));
     let seen = Some((time::now(), values.iter().map(numbers).collect()));
     let mut history = std::mem::take(&mut *world.history.lock().unwrap());
     history.push(Record { keys: (0..KEYS.len()).collect(), writes: false, began, seen, is_refused: false });

@@ -85,6 +85,8 @@ impl Topology {
             witnesses: self.members.witnesses_now(),
             port_offset: self.config.settings.cluster_port_offset,
             cross_slot: self.group.store.routes().is_none().then(|| self.cross_slot.summary()),
+            has_counted_all: !self.cross_slot.has_gap() && self.members.is_founder(),
+            has_source: self.group.store.view().has_source(),
             has_password: self.auth.has_conf_password(),
             used_memory: self.group.store.view().memory_bytes(),
             max_memory: self.group.memory.limit(),

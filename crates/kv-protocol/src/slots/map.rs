@@ -73,7 +73,10 @@ pub struct Shard {
 /// What an operator asks for. Each may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReshardRequest {
+    /// Enables sharding, unless that may break the requests of clients.
     Enable,
+    /// Enables sharding, whatever clients have sent.
+    ForceEnable,
     /// Some peer ports of an empty cluster.
     Add(Vec<String>),
     Remove(ShardId),

@@ -57,6 +57,10 @@ pub struct Description {
     /// Before it is a shard: what this node has counted of the requests that shards change.
     #[serde(rename = "hazards")]
     pub cross_slot: Option<Vec<(String, u64)>>,
+    /// Whether this node has counted since its cluster began.
+    pub has_counted_all: bool,
+    /// Whether the cluster follows Redis, and therefore cannot become a shard.
+    pub has_source: bool,
     /// The clock of its cluster, in milliseconds since 1970. `None` from 0.3.0.
     pub clock_ms: Option<u64>,
     /// `None` if it is no shard.

@@ -45,7 +45,9 @@ impl CrossSlotEffect {
             CrossSlotEffect::OneShard => {
                 ("one_shard", "the script lists, counts or flushes all keys, which shards refuse")
             }
-            CrossSlotEffect::NotAtomic => ("not_atomic", "with shards it is not atomic"),
+            CrossSlotEffect::NotAtomic => {
+                ("not_atomic", "with shards it needs split_requests=on, and is not atomic")
+            }
         }
     }
 

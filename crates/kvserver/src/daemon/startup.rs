@@ -75,6 +75,9 @@ pub(super) fn start_on(
 
     let config = Arc::new(config);
     let node = Arc::new(Node::new(id, options, Arc::clone(&config), volume, addresses, tls.clone())?);
+    if has_data {
+        node.cross_slot.note_gap();
+    }
     let limits = limit_connections(&settings, config.nodes.len() - 1);
     let http = match addresses.http {
         None => None,

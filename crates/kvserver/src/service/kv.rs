@@ -20,8 +20,8 @@ use kv_node::peers::connections::{Peers, peer};
 use kv_node::peers::health::FailureDetector;
 use kv_node::peers::ticks::TickClock;
 use kv_node::peers::view::MemberView;
+use kv_node::shards::Shards;
 use kv_node::shards::clerks::ClerkRouter;
-use kv_node::shards::{Port, Shards};
 use kv_node::status::StatusReporter;
 use kv_node::topology::backup::Dumper;
 use kv_process::metrics::clerks::ClerkMetrics;
@@ -103,7 +103,7 @@ impl KvService {
 
     /// Executes the first programs of a clerk's batch, in whichever shards have their keys.
     pub(super) fn route_programs(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
-        self.measured(batch, options.forwarding, || self.shards.run(batch, &options, Port::Plain).into_vec())
+        self.measured(batch, options.forwarding, || self.shards.run_for_clerk(batch, &options).into_vec())
     }
 
     /// Executes the first programs of another node's batch in this shard.

@@ -55,7 +55,7 @@ impl Base {
         let metrics = Arc::new(Registry::new());
         let traces = Traces::start(settings, id.0, &metrics).map_err(no_traces)?;
         let clerk_metrics = Arc::new(ClerkMetrics::new(&metrics));
-        let cross_slot = Arc::new(CrossSlotCounters::new(&metrics));
+        let cross_slot = Arc::new(CrossSlotCounters::new(&metrics, settings.split_requests));
         let monitors = Arc::<Monitors>::default();
         let check_result = Arc::<CheckResult>::default();
         let path = directory::path(&settings.data, id);

@@ -62,7 +62,7 @@ impl Requests {
         let barrier = ReadBarrier::new(config, peers, group, members, &forwarder);
         let dispatcher = Dispatcher::new(config, peers, group, &clients, &leaders, &forwarder, &reads);
         let gatherer = Gatherer::new(group, &dispatcher);
-        let shards = Shards::new(group, Arc::new(gatherer));
+        let shards = Shards::new(group, Arc::new(gatherer), config.settings.split_requests);
         let clerks = ClerkRouter::new(config, group, &shards, &forwarder, &dispatcher);
         let auth = Auth::new(config, addresses, credentials, peers, group, members, &dispatcher);
         let certificates = Certificates::new(tls, config, base.id.0)?;
