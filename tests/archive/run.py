@@ -170,6 +170,8 @@ def disaster(machine: Machine, s3: Seaweed) -> None:
         assert single.client()("DBSIZE") == 0
         for name, body in whole.items():
             s3.request("PUT", name, body)
+    # `shard enable` may have left a gap.
+    single.kvctl("archive", "accept", url)
     single.kvctl("archive", "verify", url)
 
     for (moment, expected), target in zip(moments, [Moon(machine, shards=2), single, Moon(machine, shards=3)], strict=True):

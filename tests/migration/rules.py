@@ -162,7 +162,7 @@ def changes(machine: Machine, program: str) -> None:
     for event, flags, expected, text in [
         (does("INCR short:1", "SAVE"), [], 4, "taken writes"),
         (does("INCR short:1"), [], 4, "--accept-changes"),
-        (does("INCR short:1"), ["--accept-changes"], 0, "warning"),
+        (does("INCR short:1"), ["--accept-changes"], 0, "note"),
         (does("SAVE", "GET short:1"), [], 0, "100"),
         (does("SETNX short:1 0"), [], 0, "100"),
     ]:
@@ -478,7 +478,7 @@ def full_source(machine: Machine, program: str) -> None:
 
 def shared_way_back(machine: Machine, program: str) -> None:
     """Moon keeps its data in the directory of the server that it follows, and each restarts with all keys after a failback."""
-    redis = Redis(machine, program, "--dir", machine.directory, "--appendonly", "yes", "--repl-diskless-sync", "no", has_file=True)
+    redis = Redis(machine, program, "--dir", machine.directory, "--appendonly", "yes", "--repl-diskless-sync", "no")
     moon, dump = Moon(machine), machine.directory / "dump.rdb"
     source, client = redis.client(), moon.client()
     send(source, [["SET", f"short:{number}", number] for number in range(2000)])

@@ -19,7 +19,7 @@ from data import await_equal, random_writes
 from directories import confined, killed
 from every_write import every_write, lacks, released
 from jobs import Queue
-from rules import QUICK
+from rules import QUICK, expect
 from servers import HOST, PORTS, TIMEOUT, Machine, Moon, Redis, Sentinel, kill, passes, programs, wait
 
 SEED = int(os.environ.get("SEED", "1"))
@@ -165,14 +165,38 @@ def logins(machine: Machine, program: str) -> None:
     source = redis.client()
     source("ACL", "SETUSER", "reader", "on", ">secret", "+psync", "+replconf", "+ping")
     source("SET", "first", 1)
-    moon.follow(f"rediss://reader:secret@{HOST}:{port}", "--redis-ca", certificate)
+    reader = [f"rediss://reader:secret@{HOST}:{port}", "--redis-ca", certificate]
+    assert "+acl|list" in moon.kvctl("import", "--follow", *reader, fails=True)
+    moon.follow(*reader, "--no-users")
     take_over = ["import", "--take-over", f"rediss://:old@{HOST}:{port}", "--redis-ca", certificate]
+    assert "differ in the user reader" in moon.kvctl(*take_over, fails=True)
+    take_over.append("--no-users")
     assert "NOAUTH" in moon.kvctl(*take_over, fails=True)
     moon.client()("ACL", "SETUSER", "app", "on", ">app", "+@all", "~app:*")
     assert "right to back up" in moon.kvctl(*take_over, "--announce", f"redis://app:app@{HOST}:{moon.ports[0]}", fails=True)
     moon.kvctl(*take_over, "--announce", f"redis://:new@{HOST}:{moon.ports[0]}")
     moon.client()("SET", "second", 2)
     await_equal(moon.client(), source)
+
+
+def users(machine: Machine, program: str) -> None:
+    """The users arrive before the keys, a later change of them stops the take-over, and a warning gives status 4."""
+    redis, moon = Redis(machine, program, password="old", has_file=False), Moon(machine)
+    source, url = redis.client(), f"redis://:old@{HOST}:{redis.port}"
+    source.pipeline([["ACL", "SETUSER", "app", "on", ">first", "~app:*", "+get"], ["SET", "app:1", 1]])
+    produce = [["XADD", "events", *option, "*", "f", 1] for option in (["IDMP", "one", "first"], ["IDMPAUTO", "other"])]
+    entries = source.pipeline(produce)
+    kvctl = moon.follow(url)
+    assert "NOAUTH" in str(moon.client().pipeline([["GET", "app:1"]]))
+    assert moon.client().pipeline([["AUTH", "app", "first"], ["GET", "app:1"]]) == ["OK", "1"]
+    moon.password = "old"
+    source("ACL", "SETUSER", "app", "resetpass", ">second")
+    assert "differ in the user app" in moon.kvctl("import", "--take-over", url, fails=True)
+    moon.client()("ACL", "SETUSER", "app", "resetpass", ">second")
+    for flags in (["--dry-run"], []):
+        expect(moon, 4, "warning: ", "import", "--take-over", url, *flags)
+    assert kvctl.wait(TIMEOUT) == 0 and sorted(moon.client()("ACL", "USERS")) == ["app", "default"]
+    assert moon.client().pipeline(produce) == entries
 
 
 def sentinel(machine: Machine, program: str) -> None:
@@ -210,6 +234,7 @@ def planned_failover(machine: Machine, program: str) -> None:
     wait("the Sentinel subscribes", lambda: master.client()("PUBSUB", "CHANNELS"))
     login, url = ["--sentinel-login", "own"], f"redis://:old@{HOST}:{second.port}"
     kvctl = moon.follow(f"redis://:old@{HOST}:{master.port}", *login)
+    moon.password = "old"
     watcher = Sentinel(machine, program, master, *lines, password="own")
     [log] = machine.directory.glob("follow-*.log")
     wait("kvctl finds the later Sentinel", lambda: f"{watcher.port} has joined" in log.read_text())
@@ -308,7 +333,7 @@ def failback_refusals(machine: Machine, program: str) -> None:
     moon.kvctl(*fail_back)
     assert source("INCR", "count") == 3
 
-    moon.kvctl("import", "--take-over", watcher.url)
+    moon.kvctl("import", "--take-over", watcher.url, "--no-users")
     moon.client()("FLUSHALL")
     other = Redis(machine, program)
     moon.follow(other.url)
@@ -335,8 +360,8 @@ def older_data(machine: Machine, program: str) -> None:
     assert "lacks FLUSHDB" in moon.kvctl(*take_over, fails=True)
     redis.client()("ACL", "SETUSER", "few", "on", ">few", "+info", "+client|pause", "+replicaof")
     assert "lacks FLUSHDB. " in moon.kvctl("import", "--take-over", f"redis://few:few@{HOST}:{redis.port}", "--dry-run", fails=True)
-    checks = json.loads(moon.kvctl("--json", *take_over, "--pause", "--dry-run"))["checks"]
-    assert {it["name"]: it["outcome"] for it in checks} == {"history": "ok", "keys": "ok", "pause": "ok", "sentinels": "ok", "restart": "warning"}
+    checks = json.loads(moon.kvctl("--json", *take_over, "--pause", "--dry-run", "--no-users"))["checks"]
+    assert {it["name"]: it["outcome"] for it in checks} == {"history": "ok", "keys": "ok", "pause": "ok", "sentinels": "ok", "restart": "note"}
 
     restart(["SET", "lost", "x" * 1000])
     for bytes_after_the_fork in (1, 5000):
@@ -347,7 +372,7 @@ def older_data(machine: Machine, program: str) -> None:
 
 def way_back(machine: Machine, program: str) -> None:
     """The old server restarts as a replica, is missed meanwhile, and keeps no login of Moon after the failback."""
-    redis, moon = Redis(machine, program, has_file=True), Moon(machine, password="secret-of-moon")
+    redis, moon = Redis(machine, program), Moon(machine, password="secret-of-moon")
     take_over = ["import", "--take-over", redis.url, "--announce", f"redis://default:secret-of-moon@{HOST}:{moon.ports[0]}"]
     moon.follow(redis.url)
     moon.kvctl(*take_over)
@@ -398,7 +423,7 @@ def main(kvserver: str, *words: str) -> bool:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     servers = {"redis-7.0": "/usr/bin/redis-server", "redis-8.8": programs.redis8(), "valkey-9.1": programs.valkey("valkey-server")}
     cases = [(test, server) for test in (there_and_back, replica) for server in servers]
-    cases += [(stops, "redis-8.8"), (logins, "redis-7.0"), (sentinel, "redis-8.8"), (cluster, "valkey-9.1")]
+    cases += [(stops, "redis-8.8"), (logins, "redis-7.0"), (users, "redis-8.8"), (sentinel, "redis-8.8"), (cluster, "valkey-9.1")]
     cases += [(every_write, "redis-8.8"), (every_write, "valkey-9.1"), (lacks, "redis-8.8"), (released, "redis-7.0")]
     cases += [(slow_replica, "valkey-9.1"), (planned_failover, "redis-8.8"), (older_data, "redis-7.0"), (way_back, "valkey-9.1")]
     cases += [(test, server) for test in (failover_command, moving_slot, failback_refusals) for server in servers]

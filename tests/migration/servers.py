@@ -96,7 +96,7 @@ class Machine(contextlib.ExitStack):
 class Redis:
     """A real Redis or Valkey, which keeps nothing on disk."""
 
-    def __init__(self, machine: Machine, program: str, *flags: object, password: str = "", has_file: bool = False) -> None:
+    def __init__(self, machine: Machine, program: str, *flags: object, password: str = "", has_file: bool = True) -> None:
         self.machine, self.port, self.password = machine, next(PORTS), password
         self.url = f"redis://{HOST}:{self.port}"
         self.directory = machine.directory / str(self.port)

@@ -6,6 +6,7 @@
 //!   CLUSTER/SHARD/BEGAN-GROUP/log/LAST-pack-FIRST-PAUSE-TIME   log objects: see `pack`
 //!   CLUSTER/SHARD/BEGAN-GROUP/branch                        empty: see [`Timeline::branch_note`]
 //!   CLUSTER/SHARD/BEGAN-GROUP/fork-resolved                 empty: [`Timeline::resolution_note`]
+//!   CLUSTER/SHARD/inventory/...                             empty: see `inventory`
 //! ```
 //!
 //! `CLUSTER` and `GROUP` have 16 hexadecimal digits, indices 20 decimal ones, and times 13: they

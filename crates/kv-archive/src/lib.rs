@@ -16,6 +16,7 @@
 //! | `packer` | the replacement of log objects by packs |
 //! | `branches` | the histories that copies of a node have written |
 //! | `retention` | the removal of obsolete objects |
+//! | `inventory` | the bases that must exist, and the accepted gaps |
 //! | `locator` | the one revision that a time selects in a shard |
 //! | `reader` | the objects of one cluster, and the replay of a shard |
 //! | `restore` | the state of all shards at a moment |
@@ -40,6 +41,7 @@ pub mod format;
 pub mod fuzz;
 pub mod history;
 pub mod idle;
+pub mod inventory;
 pub mod listing;
 mod locator;
 mod logs;

@@ -6,6 +6,7 @@ use std::io;
 use crate::bucket::Bucket;
 use crate::catalog::{Range, Shard, Stored};
 use crate::format::{Kind, Timeline, is_damage};
+use crate::inventory;
 use crate::objects::{check, members, remove_all};
 
 /// Objects that are not needed if a base is whole.
@@ -88,6 +89,9 @@ pub fn remove(bucket: &Bucket, parts: &[Obsolete], is_cancelled: impl Fn() -> bo
     for part @ Obsolete { kept, objects, .. } in parts {
         if checked != Some(*kept) {
             checked = Some(part.check(bucket)?);
+        }
+        for base in objects.iter().filter(|it| it.name.kind == Kind::Base) {
+            inventory::forget(bucket, base.name)?;
         }
         // A pack that was written since the listing may reach beyond its span.
         let inside = |span: Stored| {

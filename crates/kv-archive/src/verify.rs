@@ -1,4 +1,5 @@
-//! Reads all objects of a cluster, and checks that its latest moment can be restored.
+//! Reads all objects of a cluster, compares them with its [inventory](crate::inventory), and checks
+//! that its latest moment can be restored.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,6 +12,8 @@ use crate::branches;
 use crate::bucket::Bucket;
 use crate::catalog::{Shard, Stored};
 use crate::format::{Kind, Link, Log, Name, is_damage};
+use crate::history::shown;
+use crate::inventory::Inventory;
 use crate::objects::{Fetched, fetch, members, or_packed};
 use crate::reader::{Event, Reader, foreign};
 use crate::restore::{Goal, Time, restore};
@@ -41,8 +44,11 @@ pub fn verify(reader: &Reader, totals: &mut Totals, report: &mut dyn FnMut(Event
             links: BTreeMap::new(),
             packed: 0,
             fork: None,
+            has_damage: false,
         };
         shard.timelines().try_for_each(|objects| check.timeline(objects))?;
+        let is_explained = check.has_damage || !shard.rivals.is_empty() || !shard.open_forks.is_empty();
+        problems.extend(losses(*id, &Inventory::read(&reader.bucket, shard)?, is_explained)?);
         problems.extend(shard.rivals.iter().copied().map(branches::explain));
         if shard.ranges.is_empty() {
             let lack =
@@ -52,6 +58,23 @@ pub fn verify(reader: &Reader, totals: &mut Totals, report: &mut dyn FnMut(Event
     }
     problems.into_iter().for_each(|problem| report(Event::Damage(problem)));
     Ok(())
+}
+
+/// Returns what the inventory misses. If the shard has other problems, they may explain its gaps.
+fn losses(id: ShardId, inventory: &Inventory<'_>, is_explained: bool) -> io::Result<Vec<String>> {
+    let bases = inventory.lost_bases()?.into_iter();
+    let mut losses =
+        Vec::from_iter(bases.map(|base| format!("the base {base} is missing, and was not pruned")));
+    if !is_explained {
+        losses.extend(
+            inventory.stranded_bases().map(|base| format!("the log after the base {base} is missing")),
+        );
+        let gap = |(from, until)| format!("shard {id} has a gap from {} to {}", shown(from), shown(until));
+        losses.extend(inventory.open_gaps().into_iter().map(gap));
+    }
+    Ok(Vec::from_iter(
+        losses.into_iter().map(|loss| format!("{loss}. `kvctl archive accept` accepts the loss")),
+    ))
 }
 
 /// Only the states have the slot map, so a store with shards is replayed.
@@ -96,6 +119,8 @@ struct Check<'a> {
     packed: Index,
     /// The entry after which the timeline has two histories, whose objects contradict each other.
     fork: Option<Index>,
+    /// Whether a problem of an object was reported.
+    has_damage: bool,
 }
 
 impl Check<'_> {
@@ -234,6 +259,7 @@ impl Check<'_> {
             true => "The moments from the next base on do not need it",
             false => "`kvctl archive base` makes the present moment restorable without it",
         };
+        self.has_damage = true;
         (self.report)(Event::Damage(format!("{problem}. {advice}")));
     }
 }

@@ -103,7 +103,8 @@ impl Present {
         }
         let differing = differing(&self.users, &source, self.has_conf_password);
         if differing.is_empty() {
-            return Ok(None);
+            // The source may know that the configured password was replaced.
+            return Ok(lacks_passwords(&self.users, &source).then_some(source));
         } else if self.has_own() && !flags.users {
             return Err(format!(
                 "the cluster has users of its own, and the source differs in {}. --users replaces them all, \
@@ -160,8 +161,8 @@ impl Profile {
     }
 }
 
-/// Returns the names of the users that only one side has, or that differ. A configured password
-/// stays that of `default`, so it is no difference.
+/// Returns the names of the users that only one side has, or that differ. Beside a configured
+/// password, [`record::replace`] decides the passwords of `default`, so they are no difference.
 fn differing(one: &Directory, other: &Directory, has_conf_password: bool) -> Vec<Bytes> {
     let profiles = |users: &Directory| {
         let profile = |name: &Bytes, user| Profile::of(user, has_conf_password && name == DEFAULT);
@@ -171,6 +172,12 @@ fn differing(one: &Directory, other: &Directory, has_conf_password: bool) -> Vec
     let other = profiles(other);
     let names = one.keys().chain(other.keys().filter(|name| !one.contains_key(*name)));
     names.filter(|name| one.get(*name) != other.get(*name)).cloned().collect()
+}
+
+/// Whether the `source` has other passwords for `default` than the cluster.
+fn lacks_passwords(cluster: &Directory, source: &Directory) -> bool {
+    let default = source.default_user();
+    !default.takes_any_password() && default.passwords() != cluster.default_user().passwords()
 }
 
 fn listed(names: &[Bytes]) -> String {
@@ -287,14 +294,17 @@ impl Replacement {
     }
 
     pub(crate) fn write(&self, clerk: &Clerk) -> Result<(), String> {
-        record::replace(|program| run_one(clerk, program), &self.0.record(), unix_time()).map_err(|error| {
-            match error {
-                Error::OutcomeUnknown { .. } => {
-                    format!("no key is written, and the users may be: {error}. Repeat the command")
-                }
-                _ => format!("nothing is written, because the users are refused: {error}"),
+        let written = record::replace(|program| run_one(clerk, program), &self.0.record(), unix_time());
+        written.map_err(|error| match error {
+            Error::OutcomeUnknown { .. } => {
+                format!("no key is written, and the users may be: {error}. Repeat the command")
             }
-        })
+            _ => format!("nothing is written, because the users are refused: {error}"),
+        })?;
+        if lacks_passwords(&Present::read(clerk)?.users, &self.0) {
+            note!("the user default keeps the password of the cluster, and does not get that of the source");
+        }
+        Ok(())
     }
 }
 

@@ -1,6 +1,7 @@
 //! Made-up archives. Their bases are only names, because nothing here replays them.
 
 mod forks;
+mod losses;
 mod size;
 
 use std::fmt::Write as _;

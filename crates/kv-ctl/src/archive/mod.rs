@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use kv_archive::bucket::Bucket;
 use kv_archive::history::shown;
+use kv_archive::inventory::Inventory;
 use kv_archive::listing::Scope;
 use kv_archive::reader::{Event, Reader};
 use kv_archive::restore::{Goal, MAX_SPREAD_MS, Piece, Time, restore};
@@ -31,9 +32,11 @@ use crate::{CtlError, FAILED, OK, Session};
 pub(crate) enum ArchiveCommand {
     /// Show the moments that an archive can restore, its gaps, and each FLUSHALL and FLUSHDB in it
     List(Address),
-    /// Read all objects of an archive; fails if one is damaged or missing, or if the latest moment
-    /// of all shards cannot be restored
+    /// Read all objects of an archive; fails if one is damaged or missing, if nobody has accepted a
+    /// gap, or if the latest moment of all shards cannot be restored
     Verify(Address),
+    /// Accept the present gaps and lost bases of an archive, so that `verify` fails only for new ones
+    Accept(Address),
     /// Have each shard of the running cluster upload a new base, and wait until it is read back
     Base,
     /// Remove the objects that the retention does not need, or the timeline of a copied node
@@ -144,6 +147,7 @@ impl ArchiveCommand {
                 open(address).map(|readers| list::run(&readers, address.cluster_id.is_some(), output))
             }
             ArchiveCommand::Verify(address) => open(address).and_then(|readers| verify(&readers, output)),
+            ArchiveCommand::Accept(address) => open(address).and_then(|readers| accept(&readers, output)),
             ArchiveCommand::Prune(prune) => {
                 return Some(config().and_then(|it| prune.run(it.as_ref(), output)));
             }
@@ -237,6 +241,25 @@ fn verify(readers: &[Reader], output: &Output) -> Result<u8, String> {
     };
     output.line(text.as_bytes());
     Ok(if problems.is_empty() { OK } else { FAILED })
+}
+
+fn accept(readers: &[Reader], output: &Output) -> Result<u8, String> {
+    let mut gaps = 0;
+    let mut bases = 0;
+    for reader in readers {
+        for shard in reader.shards.values() {
+            let accepted = Inventory::read(&reader.bucket, shard).and_then(|inventory| inventory.accept());
+            let (own_gaps, own_bases) = accepted.map_err(|error| error.to_string())?;
+            gaps += own_gaps;
+            bases += own_bases;
+        }
+    }
+    let text = match output.is_json() {
+        true => json!({ "gaps": gaps, "bases": bases }).to_string(),
+        false => format!("accepted gaps: {gaps}, lost bases: {bases}"),
+    };
+    output.line(text.as_bytes());
+    Ok(OK)
 }
 
 fn bucket(url: &Path) -> Result<Bucket, String> {

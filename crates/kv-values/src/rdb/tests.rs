@@ -256,3 +256,16 @@ fn the_checksum_does_not_depend_on_how_bytes_come() {
         assert_eq!(checksum(checksum(0, &bytes[..index]), &bytes[index..]), checksum(0, &bytes));
     }
 }
+
+#[test]
+fn a_stream_remembers_the_messages_of_its_producers() {
+    // No entries and no groups. Messages are remembered for 9 seconds, and `m` of `p` is 1-2.
+    let part = [&[26, 1, b'k'][..], &[0; 10], &[9, 9, 1, 1, b'p', 1, 1, b'm', 1, 2, 1, 0]].concat();
+    let found = parts(&file(b"REDIS0012", &[&part])).unwrap();
+    let [Part::Key { value: Ok(Value::Collection(collection)), .. }] = &found[..] else {
+        panic!("{found:?}")
+    };
+    let stream = crate::value::stream::Stream(collection);
+    assert_eq!(stream.produced(b"p", b"m"), Some(crate::value::stream::Id::new(1, 2)));
+    assert_eq!(stream.memory_seconds(), Some(9));
+}

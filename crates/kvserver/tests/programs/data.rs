@@ -31,7 +31,8 @@ fn a_backup_is_restored_into_another_cluster_and_a_damaged_one_is_refused() {
         assert_fails(&other.kvctl(&["restore", name]), 1, "is no complete backup");
     }
     std::fs::write(&file, &good).unwrap();
-    let output = other.kvctl(&["restore", name]);
+    assert_fails(&other.kvctl(&["restore", name]), 1, "the cluster has users of its own");
+    let output = other.kvctl(&["restore", name, "--no-users"]);
     assert!(output.status.success() && text(&output).contains("21"), "{}", text(&output));
     assert_eq!(text(&other.kvctl(&["get", "key19"])).trim(), "value");
     let may_log_in = |user: &str| redis(ports.resp, &format!("AUTH {user} secret")) == "+OK";

@@ -85,7 +85,7 @@ fn keys_come_from_redis_and_go_back() {
     assert_fails(&fixture.kvctl(&["import", "--force", &wrong]), 1, "WRONGPASS");
     redis(ports.resp, "FLUSHALL");
     redis(ports.resp, "FUNCTION FLUSH");
-    assert_eq!(succeed(&fixture.kvctl(&["import", &url])), "16\n");
+    assert_eq!(succeed(&fixture.kvctl(&["import", "--no-users", &url])), "16\n");
     assert_eq!(redis(ports.resp, "FCALL f 0"), ":1");
     let again = fixture.folder.path().join("again.rdb");
     assert_eq!(export(again.to_str().unwrap()), "16\n");
@@ -104,7 +104,7 @@ fn keys_come_from_redis_and_go_back() {
     write!(client.get_mut(), "AUTH secret\r\nRPUSH queue a\r\n").unwrap();
     let mut lines = (&mut client).lines();
     assert!(lines.next().unwrap().unwrap() == "+OK" && lines.next().unwrap().unwrap() == ":1");
-    assert_eq!(succeed(&fixture.kvctl(&["import", "--force", &url])), "17\n");
+    assert_eq!(succeed(&fixture.kvctl(&["import", "--force", "--no-users", &url])), "17\n");
     assert_eq!(redis(ports.resp, "LLEN queue"), ":1");
 
     // A backup has all types, too.
@@ -166,7 +166,7 @@ fn an_import_does_not_take_a_part_of_the_data_for_all_of_it() {
     let of_one_master = rdb(&[b"\xf4\x01\x02\x01", &first, &expired]);
     assert_fails(&import(&of_one_master), 1, "--partial takes the keys that it has");
     let report = succeed(&piped(ports.rpc, &["import", "--partial", "-"], &of_one_master));
-    assert!(report.starts_with("1\nkvctl: warning: the source has a part of the keys"), "{report}");
+    assert!(report.starts_with("1\nkvctl: note: the source has a part of the keys"), "{report}");
     assert!(report.ends_with("left out: 1 key with an expired TTL\n  old\n"), "{report}");
 }
 
@@ -249,7 +249,28 @@ fn a_server_that_demands_a_client_certificate_is_imported_by_a_user_that_only_re
     arguments.extend(["--redis-cert", &certificate, "--redis-key", &private]);
     assert_fails(&fixture.kvctl(&arguments), 1, "it needs +function|list");
     arguments.push("--skip-others");
-    assert!(succeed(&fixture.kvctl(&arguments)).starts_with("1\nkvctl: warning: functions are left out"));
+    assert_fails(&fixture.kvctl(&arguments), 1, "the user needs +acl|list. --no-users");
+    arguments.push("--no-users");
+    assert!(succeed(&fixture.kvctl(&arguments)).starts_with("1\nkvctl: note: functions are left out"));
+}
+
+#[test]
+fn an_import_brings_the_users_and_outlasts_its_own_login() {
+    let (fixture, ports) = Fixture::with_listeners("");
+    let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    let file = fixture.folder.path().join("source.rdb");
+    let mut data = rdb(&[&key("app:1", "1"), &key("salary", "100")]);
+    data[..9].copy_from_slice(b"REDIS0010");
+    std::fs::write(&file, data).unwrap();
+    let Some((_redis, port)) = redis_server(&file, "--user app on >own ~app:* +get") else { return };
+    fixture.wait_until_served();
+
+    let output = piped(ports.rpc, &["import", "--force", &format!("redis://:secret@127.0.0.1:{port}")], b"");
+    assert_eq!(succeed(&output), "2\nkvctl: imported 2 users\n");
+    let ask = |commands| shards::ask(&format!("127.0.0.1:{}", ports.resp), commands);
+    assert!(ask("GET salary").starts_with("-NOAUTH"));
+    assert!(ask("AUTH app own\r\nGET app:1\r\nGET salary").starts_with("+OK\r\n$1\r\n1\r\n-NOPERM"));
+    assert!(ask("AUTH secret\r\nACL USERS").starts_with("+OK\r\n*2\r\n"));
 }
 
 #[test]
@@ -288,7 +309,7 @@ fn one_node_of_a_redis_cluster_stands_for_all_its_masters() {
     let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
     fixture.wait_until_served();
     let url = format!("redis://:secret@127.0.0.1:{first}");
-    let import = |more: &[&str]| fixture.kvctl(&[&["import", "--force", &url], more].concat());
+    let import = |more: &[&str]| fixture.kvctl(&[&["import", "--force", "--no-users", &url], more].concat());
     let report = succeed(&import(&["--one-node"]));
     assert!(report.starts_with("2\n") && report.contains("a part of the keys"), "{report}");
     assert_fails(&import(&[]), 1, "have no master. --partial");

@@ -113,7 +113,10 @@ fn a_restore_brings_the_settings_back_unless_they_could_harm_the_cluster() {
     let new = Store::start("");
     let defaults = new.ask(get);
     new.restore(&format!("{file} --no-settings"));
-    assert!(new.restore(&format!("{file} --force")).contains("is left out: the cluster had keys"));
+    for flags in ["--force --dry-run", "--force"] {
+        assert_fails(&new.kvctl(&format!("restore {file} {flags}")), 4, "is left out: the cluster had keys");
+    }
+    new.restore(&format!("{file} --force --no-settings"));
     new.ask("FLUSHALL");
     new.restore(&format!("{file} --match *"));
     assert_eq!(new.ask(get), defaults);
@@ -121,7 +124,7 @@ fn a_restore_brings_the_settings_back_unless_they_could_harm_the_cluster() {
     new.ask("FLUSHALL;CONFIG SET slowlog-max-len 9");
     assert_fails(&new.kvctl(&format!("restore {file}")), 1, "another value. --no-settings");
     assert_eq!(new.ask("DBSIZE"), "0");
-    let said = new.restore(&format!("{file} --force"));
+    let said = new.restore(&format!("{file} --force --accept-warnings"));
     assert!(said.contains("restored the setting maxmemory-policy \"allkeys-lru\""), "{said}");
     assert!(said.contains("slowlog-max-len \"5\" is left out"), "{said}");
     assert_eq!(new.ask(get), "maxmemory 104857600 maxmemory-policy allkeys-lru slowlog-max-len 9");
@@ -322,6 +325,86 @@ fn restored_users_never_remove_the_password_of_a_cluster() {
         assert_fails(&restore.env("KVCTL_PASSWORD", "commanded").output().unwrap(), 1, refusal);
     }
     assert!(old.ask("GET k").starts_with("-NOAUTH"));
+}
+
+#[test]
+fn a_restore_closes_the_cluster_as_its_source_was_and_outlasts_its_own_login() {
+    let old = Store::start("cluster_secret=the secret of the old cluster\n");
+    let file = old.path("backup");
+    old.ask("SET salary 100;ACL SETUSER admin on >own ~* +@all;ACL SETUSER default off");
+    printed(&old.fixture, &format!("backup {file}"));
+
+    for login in [&[][..], &["--user", "default"]] {
+        let new = Store::start(if login.is_empty() { "" } else { "password=configured\n" });
+        if login.is_empty() {
+            assert_fails(&new.kvctl(&format!("restore {file} --match *")), 1, "--no-users");
+        }
+        new.restore(&format!("{file} --dry-run"));
+        let mut restore = Command::new(kvctl_path());
+        restore.args(["-e", &format!("{}:11000", new.host), "restore", &file]).args(login);
+        restore.envs(login.first().map(|_| ("KVCTL_PASSWORD", "configured")));
+        assert_fails(&restore.output().unwrap(), 0, "restored 2 users");
+        assert!(new.ask("GET salary").starts_with("-NOAUTH"));
+        assert_eq!(new.ask("AUTH admin own;GET salary;ACL USERS"), "OK 100 admin default");
+    }
+
+    let open = Store::start("");
+    open.restore(&format!("{file} --no-users"));
+    assert_eq!(open.ask("GET salary;ACL USERS"), "100 default");
+}
+
+#[test]
+fn a_dry_run_exits_as_the_restore_does() {
+    let store = Store::start("");
+    let file = store.path("backup");
+    store.ask("SET key old");
+    printed(&store.fixture, &format!("backup {file}"));
+    store.ask("SET key new");
+    for flags in [" --dry-run", ""] {
+        assert_fails(&store.kvctl(&format!("restore {file} --match *{flags}")), 4, "keeps its own value");
+    }
+}
+
+#[test]
+fn verify_fails_after_the_loss_of_a_base_until_that_is_accepted() {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = folder.path().to_str().unwrap();
+    let mut store = Store::archiving(archive, "old");
+    store.ask("SET a 1");
+    await_archive(&store, archive, 1);
+    store.ask("SET a 2");
+    printed(&store.fixture, "archive base");
+    store.ask("SET a 3");
+    await_archive(&store, archive, 1);
+    store.node = None;
+    printed(&store.fixture, &format!("archive verify {archive}"));
+    std::fs::remove_file(&objects(folder.path(), "/base/")[0]).unwrap();
+    assert_fails(&store.kvctl(&format!("archive verify {archive}")), 1, "is missing, and was not pruned");
+    printed(&store.fixture, &format!("archive accept {archive}"));
+    printed(&store.fixture, &format!("archive verify {archive}"));
+}
+
+#[test]
+fn a_value_in_a_pipe_cannot_pass_for_another_key() {
+    let store = Store::start("");
+    store.ask(r#"SET users kept;SET draft:1 "a\nusers\tb";SET "draft:\\\n" "(no such key)""#);
+    let stdout = |arguments: &str| String::from_utf8(store.kvctl(arguments).stdout).unwrap();
+    assert_eq!(stdout("scan draft:"), "draft:1\ta\\nusers\\tb\ndraft:\\\\\\n\t(no such key)\n");
+    assert_eq!(stdout("get draft:1"), "a\nusers\tb\n");
+    let batch = store.path("batch");
+    std::fs::write(&batch, "get draft:1\nget \"draft:\\\\\\n\"\nget missing\n").unwrap();
+    assert_eq!(stdout(&format!("batch {batch}")), "a\\nusers\\tb\n\\x28no such key)\n(no such key)\n");
+    let keys = stdout("scan draft: --keys-only");
+    assert_eq!(stdout(&format!("delete --escaped {}", keys.trim().replace('\n', " "))), "2\n");
+    assert_eq!(store.ask("KEYS *"), "users");
+}
+
+#[test]
+fn a_file_that_is_too_long_for_a_cursor_is_not_sent() {
+    let store = Store::start("");
+    let file = store.path("cursor");
+    std::fs::write(&file, vec![b'1'; 2 << 20]).unwrap();
+    assert_fails(&store.kvctl(&format!("changes --cursor-file {file}")), 1, "too long for a cursor");
 }
 
 #[test]

@@ -42,9 +42,9 @@ impl Archive {
         Reader::open(&bucket, None, &Scope::Whole, &mut |_| {}).unwrap()
     }
 
-    /// The names of all objects, in order.
+    /// The names of all objects but those of the inventory, in order.
     pub(crate) fn objects(&self) -> Vec<String> {
-        sim::list_objects(&self.path())
+        sim::list_objects(&self.path()).into_iter().filter(|name| !name.contains("/inventory/")).collect()
     }
 
     /// The value of the key `archive` for a machine.

@@ -27,6 +27,7 @@ fn ready() -> Facts {
             can_save: true,
             ..Replica::default()
         }),
+        users_refusal: None,
     }
 }
 

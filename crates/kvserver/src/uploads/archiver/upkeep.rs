@@ -10,6 +10,7 @@ use kv_archive::branches::{fork, rivals};
 use kv_archive::catalog::{Range, Shard, Stored};
 use kv_archive::format::{Kind, Name, Timeline, is_damage, read_base};
 use kv_archive::idle::MARKER_PERIOD_MS;
+use kv_archive::inventory::{self, Inventory};
 use kv_archive::listing::{self, Scope};
 use kv_archive::objects::check;
 use kv_archive::retention;
@@ -101,6 +102,9 @@ impl Archiver {
                     newest: newest.max().unwrap_or(timeline),
                     rivals: survey.rivals,
                 };
+                // Its writer may have stopped before the record, or may have been an older release.
+                // A bucket that is full gets the record in a later upkeep.
+                drop(offload(|| inventory::record(&self.bucket, base.name)));
                 survey.chain = broken.is_none().then_some(chain);
                 if broken.is_some() {
                     survey.until_ms = 0;
@@ -200,7 +204,8 @@ impl Archiver {
                     Ok(())
                 })?;
                 copy.finish()?;
-                self.read_back(&Stored { name, bytes })
+                self.read_back(&Stored { name, bytes })?;
+                inventory::record(&self.bucket, name)
             })?;
             tracing::info!(
                 target: "kvserver::admin::archiver::upkeep",
@@ -224,6 +229,7 @@ impl Archiver {
         let result = offload(|| {
             let parts = retention::obsolete(shard, own, oldest_ms, leader_ms.max(own_ms));
             retention::remove(&self.bucket, &parts, || self.is_closing())?;
+            Inventory::read(&self.bucket, shard)?.expire(oldest_ms)?;
             io::Result::Ok(parts.iter().map(retention::Obsolete::count).sum::<usize>())
         });
         match &result {
