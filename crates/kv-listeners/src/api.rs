@@ -19,7 +19,7 @@ use kv_node::status::RedisReplicas;
 use kv_process::net::stream::Stream;
 
 use kv_protocol::command::{DatabaseCounts, Error, Health, Member, NodeStatus, Program, ReadMode};
-use kv_protocol::slots::{ReplicaSet, Routes, ShardId, Slots};
+use kv_protocol::slots::{ReplicaSet, Routes, ShardId};
 use kv_protocol::wire::proto::{ClientsResponse, RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
 use kv_store::keyspace::apply_events::ApplyEvent;
@@ -277,9 +277,6 @@ pub trait Cluster {
     /// The nodes of a shard, from the map. Only if the map names no leader, or cannot be current,
     /// it asks as [`Cluster::describe`] does.
     fn replica_set(&self, routes: &Routes, shard: ShardId) -> ReplicaSet;
-
-    /// The slots of the other shards whose leaders do not answer.
-    fn unreached_slots(&self) -> Slots;
 
     /// Has one shard execute a program, whatever its keys are. `None` is the node's own.
     /// It forwards also with `forward=off`: a client that waits here needs the next leader.

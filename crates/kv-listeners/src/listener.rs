@@ -327,6 +327,10 @@ impl<T: Send + Sync + 'static> Listener<T> {
         assert!(self.tls.set(tls).is_ok(), "a listener has one certificate");
     }
 
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.tls.get().is_some()
+    }
+
     pub(crate) fn placement(&self) -> Option<&Placement> {
         self.options.placement.as_ref()
     }

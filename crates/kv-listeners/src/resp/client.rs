@@ -11,6 +11,7 @@ use kv_protocol::command::events::Topic;
 use kv_store::redis::blocking;
 
 use super::access::{Lasting, Login};
+use super::inbox::Inbox;
 
 /// What other connections may see of one (`CLIENT LIST`).
 #[derive(Default)]
@@ -28,6 +29,7 @@ pub(crate) struct Client {
     pub(super) subscriptions: Spin<Names>,
     /// The command in which it is blocked.
     blocked_in: Spin<Option<Arc<Call>>>,
+    pub(super) inbox: Inbox,
 }
 
 /// What a client subscribes to, for each topic.
@@ -113,6 +115,11 @@ impl Client {
 
     pub(super) fn is_replica(&self) -> bool {
         self.shown.lock(|shown| shown.is_replica)
+    }
+
+    /// Whether it begins a push queue for what is in its [`Inbox`].
+    pub(super) fn watches_inbox(&self) -> bool {
+        self.shown.lock(|shown| shown.resp3 && !shown.is_replica) && self.blocked_in.lock(|it| it.is_none())
     }
 
     /// Whether its request waits for others: it is blocked, is a replica, or asks a Sentinel.

@@ -30,6 +30,7 @@ mod config;
 mod metrics;
 
 mod client;
+mod inbox;
 
 mod connection;
 

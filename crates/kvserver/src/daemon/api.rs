@@ -20,7 +20,6 @@ use kv_node::forward::barrier::ReadBarrier;
 use kv_node::forward::clients::Clients;
 use kv_node::forward::dispatcher::Dispatcher;
 use kv_node::forward::forwarder::Forwarder;
-use kv_node::forward::leaders::LeaderCache;
 use kv_node::forward::reads::{FollowerReads, LocalReads};
 
 use kv_node::group::cross_slot::CrossSlotCounters;
@@ -36,7 +35,7 @@ use kv_process::net::stream::Stream;
 
 use kv_protocol::command::stop::OUT_OF_MEMORY;
 use kv_protocol::command::{DatabaseCounts, Error, Health, Member, NodeStatus, Program, Refusal};
-use kv_protocol::slots::{ReplicaSet, Routes, ShardId, Slots};
+use kv_protocol::slots::{ReplicaSet, Routes, ShardId};
 use kv_protocol::wire::programs::ProgramAnswer;
 use kv_protocol::wire::proto::{
     ClientsRequest, ClientsResponse, KvClientsClient, RelayRequest, RelayResponse, TransferRequest,
@@ -59,7 +58,6 @@ pub(crate) struct Api {
     pub(super) clients: Arc<Clients>,
     pub(super) members: Arc<MemberView>,
     pub(super) detector: Arc<FailureDetector>,
-    pub(super) leaders: Arc<LeaderCache>,
     pub(super) forwarder: Arc<Forwarder>,
     pub(super) reads: Arc<FollowerReads>,
     pub(super) barrier: Arc<ReadBarrier>,
@@ -408,10 +406,6 @@ impl Cluster for Api {
 
     fn replica_set(&self, routes: &Routes, shard: ShardId) -> ReplicaSet {
         self.topology.replica_set_of(routes, shard)
-    }
-
-    fn unreached_slots(&self) -> Slots {
-        self.leaders.slots_of_silent_shards()
     }
 
     fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> ProgramAnswer {

@@ -97,6 +97,7 @@ impl ClientConnection<'_> {
             .data
             .note_blocked(Some(Arc::new(local::call(self.session.database, words))), is_after_write);
         self.follow_users()?;
+        self.serve_inbox()?;
         self.hold_pushes(false);
 
         let socket = Arc::new(self.stream.share());

@@ -110,6 +110,11 @@ impl ClientConnection<'_> {
                 self.follow_changes()?;
             }
             self.send_if_late(planned)?;
+            if self.session.has_queued_change() && self.executes_tracking(batch.request(request)) {
+                // The reads of the transaction are noted while it is planned.
+                self.push_queue()?;
+                self.hold_pushes(true);
+            }
             let had_tracking = self.session.tracking.is_some();
             let next = self.plan(batch, request, planned);
             if self.session.tracking.is_some() && !had_tracking {
@@ -151,6 +156,13 @@ impl ClientConnection<'_> {
         }
         self.end_subscribing();
         Ok(())
+    }
+
+    /// Whether a request is the `EXEC` of a transaction with `CLIENT TRACKING`.
+    #[cold]
+    fn executes_tracking(&self, words: Arguments<'_>) -> bool {
+        redis::find(&words).is_some_and(|spec| self.executes_change(spec))
+            && self.session.has_queued(|spec| spec.name == "client|tracking")
     }
 
     /// Does what a request needs once those before it are executed.

@@ -1,11 +1,14 @@
 //! Input on its way from the socket to the buffer of a connection.
 
+use std::time::Instant;
+
 use bytes::Bytes;
-use fiber_runtime::time;
+use fiber_runtime::{select, time};
 
 use super::{BATCH_BYTES, ClientConnection, Disconnected, MAX_READ, MIN_READ};
 use crate::resp::backlog;
 use crate::resp::decode::RequestBatch;
+use crate::resp::encode::Version;
 
 /// The largest read whose memory is [lent](kv_protocol::command::input_bytes::InputBytes::Lent).
 const SHORT_BYTES: usize = 1024;
@@ -54,12 +57,57 @@ impl ClientConnection<'_> {
             let (since, bytes) = *self.partial.get_or_insert_with(|| (time::now(), arrived));
             Some(since + config.partial_timeout + config.at_lowest_rate(bytes))
         };
+        if self.partial.is_none() && self.lacks_push_queue() {
+            self.watch_inbox(deadline)?;
+            if !self.buffer.is_empty() {
+                return Ok(());
+            }
+        }
         self.stream.set_read_deadline(deadline);
         let is_short = self.was_short
             && self.buffer.is_empty()
             && self.read_bytes == MIN_READ
             && self.buffer.capacity() <= MIN_READ;
         if is_short && self.partial.is_none() { self.read_short(batch) } else { self.read_long() }
+    }
+
+    /// Whether the client could get invalidations if it had a push queue.
+    #[inline(always)]
+    fn lacks_push_queue(&self) -> bool {
+        self.session.version == Version::Three && self.push_handle.is_none()
+    }
+
+    /// Waits for input until `deadline`, or until `REDIRECT` has brought an invalidation.
+    #[inline(never)]
+    fn watch_inbox(&mut self, deadline: Option<Instant>) -> Result<(), Disconnected> {
+        let inbox = &self.connection.data.inbox;
+        if self.server.listener.is_encrypted() && inbox.is_empty() {
+            // The TLS session may have input that the socket no longer has.
+            let mut arrived = Vec::new();
+            self.stream.append_arrived(&mut arrived, self.read_bytes);
+            if let read @ 1.. = arrived.len() {
+                self.take_input(arrived, read, self.read_bytes);
+                return Ok(());
+            }
+        }
+        while inbox.is_empty() {
+            select! {
+                biased;
+                _ = on(self.stream.new_input()) => return Ok(()),
+                notified(&inbox.filled) => {},
+                at(deadline.unwrap_or_else(time::recent)) if deadline.is_some() => return Ok(()),
+            }
+        }
+        self.serve_inbox()
+    }
+
+    /// Begins a push queue if invalidations wait for one.
+    pub(super) fn serve_inbox(&mut self) -> Result<(), Disconnected> {
+        if self.lacks_push_queue() && !self.connection.data.inbox.is_empty() {
+            self.push_queue()?;
+            self.hold_pushes(false);
+        }
+        Ok(())
     }
 
     /// Reads into the memory of the batch, and decodes the input there if it is short and complete.

@@ -15,6 +15,7 @@ use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, known_code};
 use crate::resp::local::Replies;
 use crate::resp::push::queue::{PushHandle, PushQueue};
+use crate::resp::push::redirects::empty_inbox;
 use crate::resp::state::ServerState;
 
 impl ClientConnection<'_> {
@@ -126,6 +127,7 @@ impl ClientConnection<'_> {
                 self.stream,
                 self.connection.id,
                 self.connection.owner(),
+                self.session.version,
             )
         });
         Ok(Arc::clone(&push_handle.push_queue))
@@ -136,6 +138,7 @@ impl ClientConnection<'_> {
     pub(super) fn hold_pushes(&self, holds: bool) {
         if let Some(push_handle) = &self.push_handle {
             push_handle.update(self.session.version, self.session.is_subscribed, holds);
+            empty_inbox(&self.connection.data.inbox, &push_handle.push_queue);
         }
     }
 

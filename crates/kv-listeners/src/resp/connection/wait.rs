@@ -146,6 +146,7 @@ impl ClientConnection<'_> {
         let is_after_write = self.resend.is_forbidden();
         self.connection.data.note_blocked(Some(Arc::clone(&call)), is_after_write);
         self.follow_users()?;
+        self.serve_inbox()?;
         let socket = Arc::new(self.stream.share());
         let mut wait = Wait::new(
             &self.server.orphans,

@@ -1,6 +1,7 @@
 //! `CLIENT TRACKING` and its relatives, see [`tracking`](crate::resp::push::tracking).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kv_store::redis::spec::{LUA, READONLY};
@@ -43,10 +44,9 @@ impl Session {
         spec: &Spec,
         words: Arguments<'_>,
     ) {
-        let tracking_table = |tracking: &Arc<Tracking>| {
-            tracking.prefixes.is_none() && tracking.opts_in.is_none_or(|it| it == self.has_opted)
-        };
-        if self.tracking.as_ref().is_some_and(tracking_table) && spec.has(READONLY | LUA) {
+        let Some(tracking) = self.tracking.as_ref().filter(|_| spec.has(READONLY | LUA)) else { return };
+        tracking.has_read.store(true, Ordering::SeqCst);
+        if tracking.prefixes.is_none() && tracking.opts_in.is_none_or(|it| it == self.has_opted) {
             spec.keys_of(&words)
                 .for_each(|(index, _)| server.tracking_table.note_read(connection, words.get(index)));
         }
@@ -99,6 +99,7 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
     }
     let [broadcasts, opts_in, opts_out] = modes;
     let old = context.session.tracking.as_deref();
+    new.has_read = old.map(|old| Arc::clone(&old.has_read)).unwrap_or_default();
     new.opts_in = (opts_in || opts_out).then_some(opts_in);
     let again =
         "mode before disabling tracking for this client, and then re-enabling it with a different mode.";

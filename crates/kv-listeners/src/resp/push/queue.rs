@@ -77,7 +77,9 @@ struct Waiting {
     blocks: VecDeque<Block>,
     /// There while pushes must not overtake the replies that are being made.
     held: Option<VecDeque<Block>>,
-    /// The bytes of both, and of those that are being sent.
+    /// The invalidations for another connection that wait as `held` does.
+    redirected: Vec<Box<dyn FnOnce() + Send>>,
+    /// The bytes of `blocks` and `held`, and of those that are being sent.
     bytes: usize,
     /// The part of `bytes` that is in shared blocks.
     shared_bytes: usize,
@@ -202,6 +204,18 @@ impl PushQueue {
     /// Adds an invalidation.
     pub(in crate::resp) fn push(&self, bytes: Vec<u8>) {
         self.add(bytes, Kind::Push, None);
+    }
+
+    /// Whether the connection is making replies that its invalidations must not overtake.
+    pub(super) fn holds_pushes(&self) -> bool {
+        self.waiting.lock(|waiting| waiting.held.is_some())
+    }
+
+    /// Calls `redirect` after the replies that are being made, or at once if there are none.
+    pub(super) fn after_replies(&self, redirect: Box<dyn FnOnce() + Send>) {
+        let mut redirect = Some(redirect);
+        self.waiting.lock(|waiting| waiting.redirected.extend(redirect.take_if(|_| waiting.held.is_some())));
+        redirect.into_iter().for_each(|redirect| redirect());
     }
 
     /// Adds a message, if it `is_wanted` at that moment. Returns whether the sender must be woken.
@@ -377,6 +391,7 @@ impl PushQueue {
             let unsent = (
                 std::mem::take(&mut waiting.blocks),
                 waiting.held.take(),
+                std::mem::take(&mut waiting.redirected),
                 std::mem::take(&mut waiting.waits),
             );
             (unsent, std::mem::take(&mut waiting.bytes), state)
@@ -406,6 +421,7 @@ impl PushHandle {
         stream: &Stream,
         connection: u64,
         owner: Fiber,
+        version: Version,
     ) -> PushHandle {
         let charges = Some((account.charge(Part::Backlogs), account.stake()));
         let push_queue = Arc::new(PushQueue {
@@ -413,7 +429,7 @@ impl PushHandle {
             fiber: owner,
             push_queues: Arc::clone(push_queues),
             account: account.clone(),
-            waiting: Spin::new(Waiting { charges, ..Waiting::default() }),
+            waiting: Spin::new(Waiting { charges, version, ..Waiting::default() }),
             changed: Notify::new(),
         });
         push_queues.all.lock(|all| all.insert(connection, Arc::clone(&push_queue)));
@@ -477,6 +493,7 @@ impl PushHandle {
 
     /// Notes the state of the client. With `holds`, pushes wait until a call without it.
     pub(in crate::resp) fn update(&self, version: Version, is_subscribed: bool, holds: bool) {
+        let mut redirected = Vec::new();
         let has_released = self.push_queue.waiting.lock(|waiting| {
             waiting.version = version;
             waiting.is_subscribed = is_subscribed;
@@ -485,6 +502,7 @@ impl PushHandle {
                 return false;
             }
             let Some(mut held) = waiting.held.take() else { return false };
+            redirected = std::mem::take(&mut waiting.redirected);
             let has_pushes = !held.is_empty();
             // One write: a cache that has the reply to its own command has the invalidation, too.
             if waiting.may_extend()
@@ -501,6 +519,7 @@ impl PushHandle {
         if has_released {
             self.push_queue.changed.notify_one();
         }
+        redirected.into_iter().for_each(|redirect| redirect());
     }
 
     /// Shows nothing more, and waits until the client has taken everything. False if it does not.

@@ -6,12 +6,14 @@
 //!           └──► outbox of its node ──► fiber "redirect" ──► KvClients.Ask ──► push queue there
 //! ```
 //!
-//! A cache that misses an invalidation stays stale. So if an outbox is full or a call fails, the
-//! connections that have read the keys are closed, and their clients empty their caches.
+//! A cache that misses an invalidation stays stale. So if an outbox is full, a call fails, or the
+//! receiver [does not listen](Receipt::Deaf), the connections that have read the keys are closed,
+//! and their clients empty their caches.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use fiber_runtime::FiberBuilder;
@@ -22,15 +24,19 @@ use kv_process::runtime::stop::Stop;
 use kv_protocol::wire::proto::ClientsResponse;
 use kv_values::budget::{Budget, Charge, Part};
 
-use super::queue::PushQueues;
+use super::queue::{PushQueue, PushQueues};
 use crate::listener::Listener;
 use crate::resp::client::Client;
 use crate::resp::encode::{Output, Version};
+use crate::resp::inbox::Inbox;
 use crate::resp::other_nodes::{OtherNode, OtherNodes};
 
 /// The first word of the question. Each invalidation follows as its receiver, the number of its
 /// keys, and the keys. No keys stand for all keys.
 pub(in crate::resp) const INVALIDATE: &str = "invalidate";
+
+/// Follows the ID of a receiver in a response if that is [`Receipt::Deaf`].
+const DEAF: &str = " deaf";
 
 /// Most bytes that wait for one node. The client whose invalidation does not fit is disconnected.
 const OUTBOX_BYTES: usize = 8 << 20;
@@ -49,9 +55,26 @@ pub(in crate::resp) struct Receiver {
     pub(in crate::resp) node: Option<OtherNode>,
 }
 
+/// The connection that has turned tracking on.
+#[derive(Clone)]
+pub(super) struct Reader {
+    pub(super) id: u64,
+    /// Whether it has read a key since then.
+    pub(super) has_read: Arc<AtomicBool>,
+}
+
+/// What has become of an invalidation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Receipt {
+    Taken,
+    /// The receiver cannot send it now, and maybe never: it speaks RESP2 and has not subscribed, or
+    /// it is blocked without a push queue. The invalidation waits in its [`Inbox`].
+    Deaf,
+    Gone,
+}
+
 struct Invalidation {
-    /// The connection that has read the keys.
-    reader: u64,
+    reader: Reader,
     receiver: u64,
     keys: Vec<Bytes>,
     bytes: usize,
@@ -106,17 +129,20 @@ impl Redirects {
     }
 
     /// Invalidates keys that `reader` has read, or all keys if there are none. It does not wait.
-    pub(in crate::resp) fn send(&self, reader: u64, receiver: Option<&Receiver>, keys: &[&Bytes]) {
+    pub(super) fn send(&self, reader: &Reader, receiver: Option<&Receiver>, keys: &[&Bytes]) {
         match receiver {
-            None => self.push(reader, false, keys),
             Some(Receiver { id, node: Some(node) }) => self.queue(node, reader, *id, keys),
-            Some(Receiver { id, node: None }) if self.listener.has(*id) => self.push(*id, true, keys),
-            Some(Receiver { id, node: None }) => self.report_broken(reader, *id),
+            Some(Receiver { id, node: None }) => self.settle(reader, *id, self.push(*id, keys)),
+            None => match self.push_queues.push_queue(reader.id) {
+                Some(own) if own.version() == Version::Three => own.push(encode(Version::Three, keys)),
+                // RESP2 has no message for it. Without a push queue, nothing was read yet.
+                _ => self.settle(reader, reader.id, Receipt::Deaf),
+            },
         }
     }
 
     /// Delivers the invalidations of another node. The lines of the response are the receivers that
-    /// do not exist.
+    /// do not exist or do not listen.
     ///
     /// # Errors
     /// The words are malformed.
@@ -128,43 +154,53 @@ impl Redirects {
             let [Some(receiver), Some(count)] = start.each_ref().map(number) else { break };
             let (keys, rest) = rest.split_at_checked(count as usize).ok_or(MALFORMED)?;
             words = rest;
-            if self.listener.has(receiver) {
-                self.push(receiver, true, &Vec::from_iter(keys));
+            let receipt = self.push(receiver, &Vec::from_iter(keys));
+            if receipt == Receipt::Taken {
                 response.count += 1;
             } else {
-                writeln!(response.lines, "{receiver}").expect("writing to a String does not fail");
+                let mark = if receipt == Receipt::Deaf { DEAF } else { "" };
+                writeln!(response.lines, "{receiver}{mark}").expect("writing to a String does not fail");
             }
         }
         if words.is_empty() { Ok(response) } else { Err(MALFORMED.into()) }
     }
 
-    /// Adds an invalidation to the push queue of a connection of this node.
-    fn push(&self, receiver: u64, is_redirected: bool, keys: &[&Bytes]) {
-        let Some(push_queue) = self.push_queues.push_queue(receiver) else { return };
-        let version = push_queue.version();
-        let start: &[&[u8]] = match version {
-            Version::Three => &[b"invalidate"],
-            Version::Two if is_redirected && push_queue.is_subscribed() => {
-                &[b"message", b"__redis__:invalidate"]
-            }
-            Version::Two => return,
+    /// Gives a redirected invalidation to a connection of this node.
+    fn push(&self, receiver: u64, keys: &[&Bytes]) -> Receipt {
+        let Some(client) = self.listener.get(receiver).filter(|client| !client.has_left()) else {
+            return Receipt::Gone;
         };
-        let mut out = Output::new();
-        out.push(start.len() + 1, version);
-        start.iter().for_each(|part| out.bulk(part));
-        match keys.len() {
-            0 => out.null(version),
-            count => out.array(count),
+        let listening = || self.push_queues.push_queue(receiver).filter(|it| listens(it));
+        if let Some(push_queue) = listening() {
+            push_queue.push(encode(push_queue.version(), keys));
+            return Receipt::Taken;
         }
-        keys.iter().for_each(|key| out.bulk(key));
-        push_queue.push(out.take());
+        // The receiver looks at its inbox after each change of its state, so the state is read
+        // after the inbox is filled.
+        client.data.inbox.add(keys);
+        if let Some(push_queue) = listening() {
+            empty_inbox(&client.data.inbox, &push_queue);
+            return Receipt::Taken;
+        }
+        if client.data.watches_inbox() { Receipt::Taken } else { Receipt::Deaf }
     }
 
-    /// Reports to a reader that its receiver has left. As in Redis, RESP2 has no such message.
-    fn report_broken(&self, reader: u64, receiver: u64) {
-        let Some(own) = self.push_queues.push_queue(reader).filter(|own| own.version() == Version::Three)
+    /// Lets a reader know of an invalidation that its receiver has not taken.
+    fn settle(&self, reader: &Reader, receiver: u64, receipt: Receipt) {
+        match receipt {
+            Receipt::Taken => {}
+            // A client may turn tracking on first, and subscribe before it reads.
+            Receipt::Deaf if !reader.has_read.load(Ordering::SeqCst) => {}
+            Receipt::Deaf => self.cut_off(reader, "no connection listens for its invalidations"),
+            Receipt::Gone => self.report_broken(reader, receiver),
+        }
+    }
+
+    /// Reports to a reader that its receiver has left. RESP2 has no such message.
+    fn report_broken(&self, reader: &Reader, receiver: u64) {
+        let Some(own) = self.push_queues.push_queue(reader.id).filter(|own| own.version() == Version::Three)
         else {
-            return;
+            return self.cut_off(reader, "the receiver of its invalidations has left");
         };
         let mut out = Output::new();
         out.push(2, Version::Three);
@@ -173,12 +209,12 @@ impl Redirects {
         own.push(out.take());
     }
 
-    fn queue(&self, node: &OtherNode, reader: u64, receiver: u64, keys: &[&Bytes]) {
+    fn queue(&self, node: &OtherNode, reader: &Reader, receiver: u64, keys: &[&Bytes]) {
         let bytes = OVERHEAD_BYTES + keys.iter().map(|key| OVERHEAD_BYTES + key.len()).sum::<usize>();
         // A key may be part of a large entry, which it must not keep in memory.
         let keys = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
         let charge = self.budget.charge(Part::Tracking).of(bytes);
-        let invalidation = Invalidation { reader, receiver, keys, bytes, _charge: charge };
+        let invalidation = Invalidation { reader: reader.clone(), receiver, keys, bytes, _charge: charge };
         let queued = self.outboxes.lock(|outboxes| {
             let outbox = outboxes.entry(node.clone()).or_default();
             if outbox.bytes > 0 && outbox.bytes + bytes > OUTBOX_BYTES {
@@ -225,11 +261,11 @@ impl Redirects {
                 // The rest would be as late.
                 let rest = self.outboxes.lock(|outboxes| outboxes.remove(node)).unwrap_or_default();
                 let reason = format!("{node} does not take its invalidations");
-                return sent.iter().chain(&rest.waiting).for_each(|it| self.cut_off(it.reader, &reason));
+                return sent.iter().chain(&rest.waiting).for_each(|it| self.cut_off(&it.reader, &reason));
             };
-            let gone: BTreeSet<u64> = response.lines.lines().filter_map(|id| id.parse().ok()).collect();
-            for invalidation in sent.iter().filter(|it| gone.contains(&it.receiver)) {
-                self.report_broken(invalidation.reader, invalidation.receiver);
+            let receipts: BTreeMap<u64, Receipt> = response.lines.lines().filter_map(parse_receipt).collect();
+            for Invalidation { reader, receiver, .. } in &sent {
+                self.settle(reader, *receiver, receipts.get(receiver).copied().unwrap_or(Receipt::Taken));
             }
         }
     }
@@ -254,7 +290,44 @@ impl Redirects {
         })
     }
 
-    fn cut_off(&self, reader: u64, reason: &str) {
-        self.push_queues.push_queue(reader).inspect(|push_queue| push_queue.cut_off(reason));
+    fn cut_off(&self, reader: &Reader, reason: &str) {
+        self.push_queues.push_queue(reader.id).inspect(|push_queue| push_queue.cut_off(reason));
     }
+}
+
+/// Moves the invalidations in the inbox of a connection to its push queue, if that can send them.
+pub(in crate::resp) fn empty_inbox(inbox: &Inbox, push_queue: &PushQueue) {
+    if !inbox.is_empty()
+        && listens(push_queue)
+        && let Some(keys) = inbox.take()
+    {
+        push_queue.push(encode(push_queue.version(), &Vec::from_iter(&keys)));
+    }
+}
+
+/// Whether a client can tell a redirected invalidation from a reply.
+fn listens(push_queue: &PushQueue) -> bool {
+    push_queue.version() == Version::Three || push_queue.is_subscribed()
+}
+
+fn encode(version: Version, keys: &[&Bytes]) -> Vec<u8> {
+    let start: &[&[u8]] = match version {
+        Version::Three => &[b"invalidate"],
+        Version::Two => &[b"message", b"__redis__:invalidate"],
+    };
+    let mut out = Output::new();
+    out.push(start.len() + 1, version);
+    start.iter().for_each(|part| out.bulk(part));
+    match keys.len() {
+        0 => out.null(version),
+        count => out.array(count),
+    }
+    keys.iter().for_each(|key| out.bulk(key));
+    out.take()
+}
+
+/// Reads a line of the response of [`Redirects::receive`].
+fn parse_receipt(line: &str) -> Option<(u64, Receipt)> {
+    let (id, receipt) = line.strip_suffix(DEAF).map_or((line, Receipt::Gone), |id| (id, Receipt::Deaf));
+    Some((id.parse().ok()?, receipt))
 }

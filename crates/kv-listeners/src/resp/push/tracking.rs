@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
@@ -17,7 +17,7 @@ use kv_values::budget::{Budget, Charge, Part};
 use smallvec::SmallVec;
 
 use super::queue::PushQueues;
-use super::redirects::{Receiver, Redirects};
+use super::redirects::{Reader, Receiver, Redirects};
 use crate::api::NodeApi;
 use crate::listener::Listener;
 use crate::resp::access::Access;
@@ -40,6 +40,8 @@ pub(in crate::resp) struct Tracking {
     /// `Some(true)` for `OPTIN`, `Some(false)` for `OPTOUT`.
     pub(in crate::resp) opts_in: Option<bool>,
     pub(in crate::resp) no_loop: bool,
+    /// Whether the client has read a key since it turned tracking on.
+    pub(in crate::resp) has_read: Arc<AtomicBool>,
 }
 
 /// The changes of the keys with one name, in a series of entries.
@@ -229,8 +231,25 @@ impl TrackingTable {
     /// No keys stand for all keys.
     fn send_invalidation(&self, connection: u64, keys: &[&Bytes]) {
         if let Some(tracking) = self.table.lock(|table| table.clients.get(&connection).cloned()) {
-            self.redirects.send(connection, tracking.redirect.as_ref(), keys);
+            self.send_to(connection, &tracking, keys);
         }
+    }
+
+    /// A read that is in flight may return a newer value, whose key is no longer tracked. So an
+    /// invalidation for another connection waits for the reply, too.
+    fn send_to(&self, connection: u64, tracking: &Tracking, keys: &[&Bytes]) {
+        let reader = Reader { id: connection, has_read: Arc::clone(&tracking.has_read) };
+        let may_overtake = tracking.redirect.is_some() && tracking.prefixes.is_none();
+        let own = may_overtake.then(|| self.push_queues.push_queue(connection)).flatten();
+        let Some(own) = own.filter(|own| own.holds_pushes()) else {
+            return self.redirects.send(&reader, tracking.redirect.as_ref(), keys);
+        };
+        let redirects = Arc::clone(&self.redirects);
+        let receiver = tracking.redirect.clone();
+        let keys = Vec::from_iter(keys.iter().map(|key| Bytes::copy_from_slice(key)));
+        own.after_replies(Box::new(move || {
+            redirects.send(&reader, receiver.as_ref(), &Vec::from_iter(&keys))
+        }));
     }
 }
 

@@ -78,7 +78,6 @@ impl Services {
             clients: Arc::clone(clients),
             members: Arc::clone(members),
             detector: Arc::clone(detector),
-            leaders: Arc::clone(leaders),
             forwarder: Arc::clone(forwarder),
             reads: Arc::clone(reads),
             barrier: Arc::clone(barrier),
