@@ -6,8 +6,23 @@
 x-node: &node
   # `packaging/build redis` builds this image. It has redis-cli, and wget for the health check.
   image: ${MOON_IMAGE:-moon-redis:0.7.0}
-  # The variables below take the place of a configuration file.
-  entrypoint: [/usr/bin/kvserver, --file=/dev/null]
+  # The first node that starts writes a random cluster secret. The variables below take the place of a configuration file.
+  entrypoint:
+    - /bin/sh
+    - -ec
+    - |
+      secret=$$KVSERVER_CLUSTER_SECRET_FILE
+      if [ ! -e "$$secret" ]; then
+        new=$$(mktemp "$$secret.XXXXXX")
+        head -c 32 /dev/urandom >"$$new"
+        hex=$$(sha256sum <"$$new")
+        echo "$${hex%% *}" >"$$new"
+        sync "$$new"
+        ln "$$new" "$$secret" 2>/dev/null || true
+        rm "$$new"
+      fi
+      exec /usr/bin/kvserver --file=/dev/null "$$@"
+    - kvserver
   user: "999:999"
   restart: unless-stopped
   # A graceful shutdown first moves the clients and the leadership to the other nodes.
@@ -23,10 +38,9 @@ x-node: &node
   environment:
     KVSERVER_DATA: /data
     KVSERVER_PASSWORD: "'${MOON_PASSWORD:-}'"
-    # With a password, the nodes log in to each other with this secret.
-    KVSERVER_CLUSTER_SECRET: "'${MOON_PASSWORD:+cluster-secret-of-${MOON_PASSWORD}}'"
-    # For kvctl in these containers.
-    KVCTL_PASSWORD: ${MOON_PASSWORD:-}
+    # The nodes log in to each other with this secret, and so does kvctl in these containers.
+    KVSERVER_CLUSTER_SECRET_FILE: /run/moon/cluster-secret
+    KVCTL_SECRET_FILE: /run/moon/cluster-secret
     # Without a password, all containers of the network may read and write.
     KVSERVER_PROTECTED_MODE: "off"
     KVSERVER_RPC_PLAINTEXT: anywhere
@@ -56,19 +70,20 @@ services:
     <<: *node
     command: [--id=0]
     ports: ["127.0.0.1:6379:6379", "127.0.0.1:21940:21940"]
-    volumes: ["moon-0:/data"]
+    volumes: ["moon-0:/data", "secret:/run/moon"]
   moon-1:
     <<: *node
     command: [--id=1]
     ports: ["127.0.0.1:6380:6379", "127.0.0.1:21941:21940"]
-    volumes: ["moon-1:/data"]
+    volumes: ["moon-1:/data", "secret:/run/moon"]
   moon-2:
     <<: *node
     command: [--id=2]
     ports: ["127.0.0.1:6381:6379", "127.0.0.1:21942:21940"]
-    volumes: ["moon-2:/data"]
+    volumes: ["moon-2:/data", "secret:/run/moon"]
 
 volumes:
   moon-0:
   moon-1:
   moon-2:
+  secret:

@@ -87,6 +87,14 @@ def main() -> None:
     assert compose("exec", "-T", "moon-0", "kvctl", "health", "--wait=60s").startswith("healthy: 3 of 3")
     print("compose: the volumes keep the data, and a password protects the Redis port and the peer port")
 
+    secrets = {compose("exec", "-T", node, "cat", "/run/moon/cluster-secret") for node in NODES}
+    assert [len(secret) for secret in secrets] == [64]
+    del os.environ["MOON_PASSWORD"]
+    compose("up", "--wait")
+    assert "NOAUTH" in in_container("sh", "-c", "redis-cli -h moon get greeting 2>&1 || true")
+    os.environ["MOON_PASSWORD"] = "secret1"
+    print("compose: the nodes share a random secret, and the store stays closed without MOON_PASSWORD")
+
     ids = [container["ID"] for container in containers()]
     copy = partial(compose, f"--file={folders}/copy/compose.yaml")
     copy("create")
