@@ -22,6 +22,7 @@ pub mod server;
 mod config;
 mod connection;
 
+mod host;
 mod login;
 mod request;
 

@@ -18,6 +18,8 @@ pub(super) struct Request {
     /// Whether the client wants to use the connection again.
     pub(super) keep_alive: bool,
     pub(super) login: Option<Credentials>,
+    /// The value of `Host`. It is empty without that header.
+    pub(super) host: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,12 +103,20 @@ fn read_head(parsed: &httparse::Request<'_, '_>, limit: usize) -> Result<Request
         length => length as usize,
     };
     // RFC 9112, section 3.2.
-    let hosts = parsed.headers.iter().filter(|header| header.name.eq_ignore_ascii_case("host")).count();
-    if hosts > 1 || hosts == 0 && parsed.version == Some(1) {
+    let mut hosts = parsed.headers.iter().filter(|header| header.name.eq_ignore_ascii_case("host"));
+    let host = hosts.next().map(|header| String::from_utf8_lossy(header.value).into_owned());
+    if hosts.next().is_some() || host.is_none() && parsed.version == Some(1) {
         return Err(BadRequest::Host);
     }
     let target = parsed.path.unwrap_or("/");
-    Ok(Request { method, path: path_of(target).to_owned(), body_bytes, keep_alive, login })
+    Ok(Request {
+        method,
+        path: path_of(target).to_owned(),
+        body_bytes,
+        keep_alive,
+        login,
+        host: host.unwrap_or_default(),
+    })
 }
 
 fn body_length(value: &[u8]) -> Option<u64> {
@@ -142,7 +152,8 @@ mod tests {
                 path: "/metrics".into(),
                 body_bytes: 0,
                 keep_alive: true,
-                login: None
+                login: None,
+                host: "a".to_owned()
             }
         );
         let request = one("HEAD http://a:1/livez HTTP/1.0\r\n\r\n").unwrap().unwrap();
@@ -153,7 +164,8 @@ mod tests {
                 path: "/livez".into(),
                 body_bytes: 0,
                 keep_alive: false,
-                login: None
+                login: None,
+                host: String::new()
             }
         );
         let request = one("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\nConnection: Close\r\n\r\n")

@@ -8,6 +8,7 @@ use kv_node::auth::users::Admission;
 use kv_process::metrics::{fibers, process};
 use kv_protocol::command::{Member, NodeStatus};
 
+use super::host;
 use super::login::{Guard, challenge};
 use super::request::{Method, Request};
 use super::response::Response;
@@ -72,6 +73,9 @@ impl Pages {
         {
             return Response::text(403, reason);
         }
+        if !PROBES.contains(&path) && !self.answers_to(&request.host) {
+            return Response::text(403, host::REFUSAL);
+        }
         if NEED_DATA.contains(&path) && self.node.is_witness() {
             return Response::text(404, "this node is a witness: a data node has this page");
         }
@@ -105,6 +109,14 @@ impl Pages {
                 ..Response::text(405, "only GET and HEAD are answered here")
             },
         }
+    }
+
+    /// With TLS, the browser itself refuses a name that the certificate lacks.
+    fn answers_to(&self, host: &str) -> bool {
+        let settings = self.node.settings();
+        settings.has_tls()
+            || host::is_trusted(host, settings.advertised.values().map(|node| &node.host[..]))
+            || self.node.auth().needs_password()
     }
 
     fn dashboard(&self) -> Response {
