@@ -21,7 +21,7 @@ use kv_node::storage::append_only::AppendOnly;
 use kv_node::storage::ledger::Ledger;
 use kv_process::runtime::date::unix_time;
 use kv_protocol::command::{Call, Error, Program, Reply};
-use kv_store::acl::{DEFAULT, record};
+use kv_store::acl::{DEFAULT, Directory, hash, record};
 use kv_transfer::append_only::{self, Rules};
 use kv_transfer::candidates::Candidates;
 use kv_transfer::import::import_rdb;
@@ -62,6 +62,9 @@ impl Start {
         offload(|| self.pid_file.write());
         let ledger =
             offload(|| Ledger::read(&self.plan.node_directory())).map_err(|error| error.to_string())?;
+        if ledger.is_some() {
+            self.check_kept_password(node)?;
+        }
         let mut ledger = ledger.unwrap_or_default();
         let has_keys = node.databases().iter().any(|counts| counts.keys > 0);
         let source = self.source_of(self.found.next_step(&ledger, has_keys))?;
@@ -113,6 +116,25 @@ impl Start {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Refuses a start without the password of the last one, unless the stored users keep the store
+    /// closed or an order has opened it.
+    fn check_kept_password(&self, node: &NodeApi) -> Result<(), String> {
+        let users = node.auth().known_users();
+        let default = users.default_user();
+        if !default.is_open() || !default.follows_conf() || self.plan.users.contains_key(DEFAULT) {
+            return Ok(());
+        }
+        let former = offload(|| std::fs::read_to_string(self.plan.home.join(CONF_NAME))).unwrap_or_default();
+        if former.lines().any(|line| line.starts_with("password=") || line.starts_with("password_file=")) {
+            return Err(
+                "the last start had requirepass, and this one has none. Put it back, or open the store with \
+                --user 'default on nopass ~* &* +@all'"
+                    .to_owned(),
+            );
+        }
+        Ok(())
     }
 
     /// Returns the files that a step imports, or the message of its refusal.
@@ -231,10 +253,20 @@ impl Start {
         let run = |program| node.run_one(program, deadline());
         let was_default_declared = gone.iter().any(|name| name == DEFAULT);
         gone.retain(|name| name != DEFAULT);
-        // `requirepass` must count, also if `ACL SETUSER` has given `default` another password.
-        let follows_conf = was_default_declared || self.plan.has_password();
-        if follows_conf && !self.plan.users.contains_key(DEFAULT) && node.users().is_some() {
-            record::unlock(run, false, unix_time())?;
+        if !self.plan.users.contains_key(DEFAULT) {
+            let password = node.auth().conf_password();
+            let now = unix_time();
+            let reset = |users: &Directory| match password.reveal() {
+                // `requirepass` must count, also if `ACL SETUSER` has given `default` another password.
+                Some(password) => {
+                    users.unlock(now)?.configure(&hash(password.as_bytes()), None, true, now).map(Some)
+                }
+                // A missing line does not open the store.
+                None => users.default_user().is_open().then(|| users.unlock(now)).transpose(),
+            };
+            if was_default_declared || self.plan.has_password() {
+                record::change(run, &Password::default(), None, |users| Ok((reset(users)?, ())))?;
+            }
         }
         if gone.is_empty() && self.plan.users.is_empty() {
             return Ok(());

@@ -155,7 +155,7 @@ impl Login {
             let user = Arc::clone(users.log_in(&name, password).ok_or(Rejection::WrongPassword)?);
             Ok(Login { name, user, users, is_known: true, is_provisional: false })
         };
-        if access.node.knows_users()
+        if access.node.auth().has_current_users()
             && let Ok(login) = judge(access.users())
         {
             return Ok(login);
@@ -272,7 +272,7 @@ impl Login {
 pub(super) struct Access {
     node: Arc<NodeApi>,
     timeouts: Arc<Timeouts>,
-    /// The password of the user `default`, until `ACL SETUSER` gives it others.
+    /// The password of the user `default`, until the cluster has recorded one.
     password: Spin<Password>,
     /// Whether clients of other machines are refused as long as they need no password.
     is_protected: AtomicBool,
@@ -428,6 +428,7 @@ impl Access {
             return Err(Error::refused(Refusal::Starting));
         }
         let run = |program| self.node.run_in(None, program, deadline);
+        self.node.auth().apply_edit(deadline);
         let asked = time::now();
         let conf = self.conf_password();
         let users = record::newest(run, &conf, &self.users())?;

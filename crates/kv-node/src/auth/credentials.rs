@@ -6,13 +6,11 @@ use std::path::PathBuf;
 use kv_config::{ClusterSecret, Config, Password, Settings};
 use raft_core::core::NodeId;
 
+use super::applied::Applied;
 use super::machine_secret::MachineSecret;
 use crate::error::NodeError;
 use crate::storage::directory;
 use crate::storage::volume::Volume;
-
-/// The file in the directory of a node with the hash of the password that it has last applied.
-const APPLIED_FILE: &str = "applied-password";
 
 #[derive(Debug)]
 pub struct NodeCredentials {
@@ -23,8 +21,9 @@ pub struct NodeCredentials {
     pub secret: ClusterSecret,
     /// `None` if the configuration requires a secret.
     pub(super) of_machine: Option<MachineSecret>,
-    /// `None` if the node does not look for a changed password at its start.
-    pub(super) applied_file: Option<PathBuf>,
+    pub(super) applied: Applied,
+    /// Where `applied` is kept. `None` if the node does not look for a changed password at its start.
+    pub(super) directory: Option<PathBuf>,
 }
 
 impl NodeCredentials {
@@ -57,9 +56,26 @@ impl NodeCredentials {
             None => configured.clone(),
         };
         let applies = has_files && !declares_users && !config.is_witness(id.0);
-        let applied_file = applies.then(|| directory::path(&settings.data, id).join(APPLIED_FILE));
-        Ok(NodeCredentials { password, configured, secret, of_machine, applied_file })
+        let directory = applies.then(|| directory::path(&settings.data, id));
+        let applied = Applied::read(directory.as_deref(), &password).map_err(would_open)?;
+        Ok(NodeCredentials { password, configured, secret, of_machine, applied, directory })
     }
+}
+
+fn would_open(source: io::Error) -> NodeError {
+    NodeError::System { action: "keep the store closed", source }
+}
+
+/// Checks that the start of no node of a configuration would open its store.
+///
+/// # Errors
+/// A node has lost its password, which its cluster has not recorded.
+pub fn check_kept_password(config: &Config) -> Result<(), NodeError> {
+    let password = load_password(&config.settings)?;
+    config.nodes.keys().try_for_each(|id| {
+        let directory = directory::path(&config.settings.data, NodeId(*id));
+        Applied::read(Some(&directory), &password).map(drop).map_err(would_open)
+    })
 }
 
 /// Returns the password and the secrets of a configuration.

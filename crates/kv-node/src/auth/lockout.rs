@@ -73,8 +73,7 @@ impl Auth {
             ));
         }
         // Its clients have needed no password, and the configuration has not changed.
-        let is_unchanged =
-            self.applied_file.is_some() && self.has_conf_password() && !self.has_new_password();
+        let is_unchanged = self.directory.is_some() && self.has_conf_password() && !self.has_new_password();
         if knows
             && is_unchanged
             && self.known_users().default_user().follows_conf()

@@ -7,6 +7,7 @@
 //!
 //! A required cluster secret closes the peer port in all cases.
 
+mod applied;
 pub mod certificates;
 pub mod credentials;
 mod lockout;

@@ -1,134 +1,243 @@
-//! Applies a changed password of the configuration, and reports to the other nodes of the machine
-//! whether `default` needs a password.
+//! Brings the password of the configuration into the users, which alone decide who may log in.
 //!
-//! `default` has the password of the configuration until `ACL SETUSER` changes its passwords. The
-//! later change wins: a node that finds another password in its configuration than the last time
-//! makes `default` follow the configuration again.
+//! | the password of this node's configuration | what happens |
+//! |---|---|
+//! | is edited, and `default` has never had it | It replaces the passwords of `default` on all nodes. |
+//! | is edited, and `default` has it or has had it | Nothing: each password applies once. |
+//! | was edited while the node was down, and the cluster took another one meanwhile | Nothing: the other may be the later one. |
+//! | is removed | Nothing: only a command opens a store. |
+//! | is unchanged, or the directory is new | The leader records it, if the cluster has recorded none. |
+//!
+//! The node also reports to the others of its machine whether `default` needs a password.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
-use fiber_runtime::offload;
-use kv_config::Password;
-use kv_process::durable;
+use fiber_runtime::{offload, time};
+use kv_process::background::Job;
 use kv_process::runtime::date::unix_time;
 use kv_process::runtime::spawn_for;
 use kv_protocol::slots::FIRST_SHARD;
-use kv_store::acl::{DEFAULT, Directory, hash, record};
+use kv_store::acl::{Directory, record};
 
+use super::applied::{Applied, NONE, fingerprint};
 use super::users::Auth;
 use crate::group::RequestOptions;
 
 /// Pause between two looks at the users.
 const PERIOD: Duration = Duration::from_secs(1);
 
+/// The same, for a node with a password that waits for the users.
+const SHORT_PERIOD: Duration = Duration::from_millis(10);
+
 /// How long the change of the users may take.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns what stands for `password` in the file of the applied password.
-pub(super) fn fingerprint(password: &Password) -> String {
-    password.reveal().map_or("none".to_owned(), |password| hash(password.as_bytes()))
-}
+/// The instance of [`Job::Reload`] that reports an edit without effect.
+const REFUSED_EDIT_JOB: u64 = 2;
+
+const REFUSED_EDIT: &str = "the edited password of the configuration is not in force, because the cluster has \
+    replaced it, or has taken another one while this node was down: use that of the other nodes, or a new one";
 
 /// Whether a command has stored `nopass` for `default`, which a configured password overrides.
 pub(super) fn has_stored_nopass(users: &Directory) -> bool {
-    record::is_open(Some(&users.record()), true).unwrap_or(false)
+    let default = users.default_user();
+    // Only a configured password hides it.
+    match default.follows_conf() && !default.takes_any_password() {
+        true => record::is_open(Some(&users.record()), true).unwrap_or(false),
+        false => default.is_open() && !default.follows_conf(),
+    }
+}
+
+/// A node's password, as it would bring it into the users.
+struct Proposal<'a> {
+    /// The fingerprint of the password.
+    own: &'a str,
+    applied: &'a Applied,
+    /// The node has seen the edit while it was running.
+    is_live: bool,
+    /// An unchanged password may become the first that the cluster records.
+    may_record: bool,
+}
+
+impl Proposal<'_> {
+    fn is_edit(&self) -> bool {
+        self.own != self.applied.own
+    }
+
+    /// Returns the users with the password, or `None` if they stay as they are.
+    fn apply(&self, users: &Directory) -> Result<Option<Directory>, String> {
+        let configured = users.configured_password();
+        let follows_conf = users.default_user().follows_conf();
+        let is_new = !users.has_had(self.own);
+        let is_due = if self.own == NONE {
+            false
+        } else if self.is_edit() {
+            let seen = self.applied.recorded.as_deref().filter(|seen| *seen != NONE);
+            let is_overtaken = seen.zip(configured).is_some_and(|(seen, now)| seen != now);
+            is_new && (self.is_live || !is_overtaken)
+        } else {
+            self.may_record && configured.is_none() && (is_new || !follows_conf) && !has_stored_nopass(users)
+        };
+        let former = Some(&self.applied.own[..]).filter(|former| *former != NONE);
+        let replaces = self.is_edit() || follows_conf;
+        is_due.then(|| users.configure(self.own, former, replaces, unix_time())).transpose()
+    }
 }
 
 impl Auth {
     pub fn start(self: &Arc<Self>) {
-        if !self.group.config.is_witness {
+        if !self.group.config.is_witness || self.is_turning_secret_on_or_off() {
             spawn_for(self, "follow-password", |it| it.follow_password());
         }
     }
 
+    /// Whether the node admits strangers, although its peers may be on other machines and log in.
+    fn is_turning_secret_on_or_off(&self) -> bool {
+        self.of_machine.is_some() && !self.configured_secret().reveal().is_empty()
+    }
+
     /// Returns when the node stops.
     fn follow_password(&self) {
+        let turn = self.applying.lock();
+        self.keep_applied(&self.applied.lock(|it| it.clone()));
+        drop(turn);
         let mut marked = None;
-        let mut is_first_look = true;
+        let mut reported = None;
         while !self.group.is_stopping() {
-            if self.applied_password.lock(|it| it.is_none()) {
-                self.read_applied_password();
-            }
-            if self.group.knows_users() {
+            if !self.group.config.is_witness && self.group.knows_users() {
                 if let Err(error) = self.apply_password() {
-                    tracing::warn!(target: "kvserver::auth", error, "cannot apply the changed password yet");
+                    tracing::warn!(target: "kvserver::auth", error, "cannot apply the password yet");
                 }
                 let users = self.known_users();
-                if std::mem::take(&mut is_first_look) {
-                    self.report_replaced_password(&users);
+                let difference = self.difference(&users);
+                if let Some(difference) = difference.filter(|_| reported != difference) {
+                    tracing::warn!(target: "kvserver::auth", "{difference}");
                 }
+                reported = difference;
                 let is_open = users.default_user().is_open();
                 if marked.replace(is_open) != Some(is_open) {
                     self.note_users(&users);
                 }
+            } else if self.is_turning_secret_on_or_off()
+                && self.has_other_leader()
+                && let Ok(users) = self.users_for_login()
+            {
+                // No other node of this machine may know the users.
+                self.note_users(&users);
             }
-            self.group.stop.tick(PERIOD);
+            let waits = marked.is_none() && self.has_conf_password() && !self.is_turning_secret_on_or_off();
+            self.group.stop.tick(if waits { SHORT_PERIOD } else { PERIOD });
         }
     }
 
-    fn report_replaced_password(&self, users: &Directory) {
-        let password = self.conf_password();
-        if password.reveal().is_some_and(|it| users.log_in(DEFAULT, it.as_bytes()).is_none()) {
-            tracing::warn!(
-                target: "kvserver::auth",
-                "the user default does not accept the password of the configuration, because ACL SETUSER has changed it"
-            );
+    /// Says how the password of the configuration differs from those of `default`.
+    fn difference(&self, users: &Directory) -> Option<&'static str> {
+        let own = fingerprint(&self.conf_password());
+        if own == NONE {
+            users.configured_password().map(|_| {
+                "the configuration has no password, and the user default keeps that of the cluster: ACL SETUSER \
+                 default nopass opens the store"
+            })
+        } else {
+            (!users.default_user().passwords().contains(&own)).then_some(
+                "the user default does not accept the password of the configuration, because the cluster has \
+                 another one",
+            )
         }
     }
 
-    /// Without the file, the password counts as applied.
-    fn read_applied_password(&self) {
-        let current = fingerprint(&self.conf_password());
-        let stored =
-            self.applied_file.as_ref().and_then(|path| offload(|| std::fs::read_to_string(path)).ok());
-        if stored.is_none() {
-            self.keep_applied_password(&current);
-        }
-        self.applied_password.lock(|it| *it = Some(stored.unwrap_or(current)));
-    }
-
-    fn keep_applied_password(&self, fingerprint: &str) {
-        if let Some(Err(error)) =
-            self.applied_file.as_ref().map(|path| offload(|| durable::replace(path, fingerprint)))
-        {
+    /// The caller holds `applying`, so that no older state overwrites this one.
+    fn keep_applied(&self, applied: &Applied) {
+        if let Some(Err(error)) = self.directory.as_ref().map(|path| offload(|| applied.write(path))) {
             tracing::warn!(target: "kvserver::auth", %error, "cannot record the password in the data directory");
         }
     }
 
     /// Whether the configuration has another password than the one that the node has applied.
     pub fn has_new_password(&self) -> bool {
-        let applied = self.applied_password.lock(|it| it.clone());
-        applied.is_some_and(|applied| applied != fingerprint(&self.conf_password()))
+        let own = fingerprint(&self.conf_password());
+        !self.group.config.is_witness && self.applied.lock(|applied| applied.own != own)
     }
 
-    /// Gives `default` the password of the configuration, if that has changed. A password that is
-    /// removed from the configuration leaves those of `ACL SETUSER` in force.
+    /// Brings the password of the configuration into the users, if it is due.
     ///
     /// # Errors
     /// The users cannot be read or changed now.
     pub fn apply_password(&self) -> Result<(), String> {
-        let _turn = self.applying.lock();
-        if !self.has_new_password() {
+        // A node that has been away may have an old file, and does not lead at its return.
+        let is_first_shard = self.group.store.routes().is_none_or(|it| it.own.shard == FIRST_SHARD);
+        self.settle_password(self.group.leads() && is_first_shard, self.group.call_deadline(TIMEOUT))
+    }
+
+    /// As [`Auth::apply_password`], but also a follower records the first password. Afterwards, the
+    /// store stays closed without the configuration.
+    ///
+    /// # Errors
+    /// The users cannot be read or changed now.
+    pub fn record_password(&self) -> Result<(), String> {
+        self.settle_password(true, self.group.call_deadline(TIMEOUT))
+    }
+
+    /// Applies an edited password, so that the users which decide a login have it. After a failure
+    /// the cluster still has the former one, and the node is not ready.
+    pub fn apply_edit(&self, deadline: Instant) {
+        if self.has_new_password() {
+            let _ = self.settle_password(false, deadline);
+        }
+    }
+
+    fn settle_password(&self, may_record: bool, deadline: Instant) -> Result<(), String> {
+        if self.group.config.is_witness {
             return Ok(());
         }
+        let _turn = self.applying.lock_until(deadline).ok_or("an earlier attempt has not ended")?;
         let password = self.conf_password();
-        let deadline = self.group.call_deadline(TIMEOUT);
-        let users = self.current_users(deadline).map_err(|error| error.to_string())?;
-        if password.reveal().is_some() && (!users.default_user().follows_conf() || has_stored_nopass(&users))
-        {
+        let own = fingerprint(&password);
+        let applied = self.applied.lock(|it| it.clone());
+        let is_live = self.password_changes.load(Ordering::SeqCst) > 0;
+        let proposal = Proposal { own: &own, applied: &applied, is_live, may_record };
+        let mut users = match proposal.is_edit() || !self.group.knows_users() {
+            true => self.leaders_users(deadline).map_err(|error| error.to_string())?,
+            false => self.known_users(),
+        };
+        if proposal.apply(&users)?.is_some() {
+            if users.configured_password().is_none() && users.default_user().follows_conf() {
+                self.check_closing()?;
+            }
             let options = RequestOptions::until(deadline);
             let run = |program| match self.group.store.routes() {
                 None => self.dispatcher.execute_first(&[program], options).remove(0),
                 Some(_) => self.dispatcher.execute_in(FIRST_SHARD, &[program], options).remove(0),
             };
-            let edit = |users: &Directory| Ok((Some(users.following_conf(unix_time())), ()));
-            record::change(run, &password, Some(&users), edit).map_err(|error| error.to_string())?;
-            tracing::info!(target: "kvserver::auth", "the changed password replaces those of the user default");
+            let edit = |users: &Directory| Ok((proposal.apply(users)?, ()));
+            users = record::change(run, &password, Some(&users), edit).map_err(|error| error.to_string())?.0;
+            tracing::info!(target: "kvserver::auth", "the cluster has recorded the password of the configuration");
         }
-        let applied = fingerprint(&password);
-        self.keep_applied_password(&applied);
-        self.applied_password.lock(|it| *it = Some(applied));
+        if proposal.is_edit() {
+            // Logins trust the users of this node again as soon as the edit counts as applied.
+            while self.group.knows_users() && !self.known_users().is_since(&users) && time::now() < deadline {
+                time::sleep(SHORT_PERIOD);
+            }
+        }
+        let is_refused =
+            own != NONE && users.configured_password() != Some(&own) && !users.default_user().admits(&own);
+        if proposal.is_edit() || !is_refused {
+            let reason = is_refused.then(|| REFUSED_EDIT.to_owned());
+            self.group.failures.set_for(Job::Reload, REFUSED_EDIT_JOB, reason);
+        }
+        let recorded = match users.configured_password() {
+            Some(configured) => Some(configured),
+            None if users.default_user().follows_conf() && !has_stored_nopass(&users) => None,
+            None => Some(NONE),
+        };
+        let recorded = recorded.map(str::to_owned).or_else(|| applied.recorded.clone());
+        let settled = Applied { own: own.clone(), recorded };
+        if settled != applied {
+            self.keep_applied(&settled);
+            self.applied.lock(|it| *it = settled);
+        }
         Ok(())
     }
 

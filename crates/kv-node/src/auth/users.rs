@@ -10,6 +10,7 @@ use kv_config::{ClusterSecret, Config, NodeAddresses, Password};
 use kv_protocol::command::{Error, Refusal};
 use kv_store::acl::{Cache, Directory, record};
 
+use super::applied::Applied;
 use super::credentials::NodeCredentials;
 use super::machine_secret::MachineSecret;
 use crate::forward::dispatcher::Dispatcher;
@@ -45,9 +46,9 @@ pub struct Auth {
     password: Spin<Password>,
     /// Rises after each change of `password`.
     pub(super) password_changes: AtomicU64,
-    /// The fingerprint of the password that the node has last applied. `None` until it is read.
-    pub(super) applied_password: Spin<Option<String>>,
-    pub(super) applied_file: Option<PathBuf>,
+    pub(super) applied: Spin<Applied>,
+    /// Where `applied` is kept.
+    pub(super) directory: Option<PathBuf>,
     /// Held while a changed password is applied.
     pub(super) applying: Mutex<()>,
     users: Cache,
@@ -69,7 +70,7 @@ impl Auth {
         members: &Arc<MemberView>,
         dispatcher: &Arc<Dispatcher>,
     ) -> Arc<Auth> {
-        let NodeCredentials { password, configured, secret, of_machine, applied_file } = credentials;
+        let NodeCredentials { password, configured, secret, of_machine, applied, directory } = credentials;
         Arc::new(Auth {
             config: Arc::clone(config),
             addresses,
@@ -82,8 +83,8 @@ impl Auth {
             of_machine,
             password: Spin::new(password),
             password_changes: AtomicU64::new(0),
-            applied_password: Spin::new(None),
-            applied_file,
+            applied: Spin::new(applied),
+            directory,
             applying: Mutex::new(()),
             users: Cache::default(),
             open_at: AtomicU64::new(u64::MAX),
@@ -127,6 +128,12 @@ impl Auth {
 
     /// The users after all acknowledged changes. A node that does not lead asks the leader.
     pub fn current_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
+        self.apply_edit(deadline);
+        self.leaders_users(deadline)
+    }
+
+    /// As [`Auth::current_users`], without an edit of this node's password that is still due.
+    pub(super) fn leaders_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
         if self.group.lacks_shared_keys() {
             return Err(Error::refused(Refusal::Starting));
         } else if self.group.leads() && self.group.is_caught_up() {
@@ -145,6 +152,22 @@ impl Auth {
         self.current_users(deadline)
     }
 
+    /// Whether the known users may admit a login without a question to the leader.
+    pub fn has_current_users(&self) -> bool {
+        !self.group.config.is_witness && self.group.knows_users() && !self.has_new_password()
+    }
+
+    /// Whether the known users may admit a login if no leader answers. A witness has none, and a
+    /// node that has not caught up since its start may know a password that was replaced.
+    pub fn had_current_users(&self) -> bool {
+        !self.group.config.is_witness && self.group.knew_users()
+    }
+
+    /// Whether the node knows of a leader.
+    pub fn has_leader(&self) -> bool {
+        self.group.replica.get().is_some_and(|it| it.standing().2.is_some())
+    }
+
     /// Whether another node leads, which [`Auth::current_users`] would ask.
     pub fn has_other_leader(&self) -> bool {
         self.group
@@ -161,7 +184,7 @@ impl Auth {
             let logs_in = login.is_some_and(|(name, password)| users.log_in(name, password).is_some());
             if logs_in || users.default_user().is_open() { Admission::Admitted } else { Admission::Refused }
         };
-        let is_current = self.group.knows_users();
+        let is_current = self.has_current_users();
         let own = if self.group.knew_users() { judge(&self.known_users()) } else { Admission::Undecided };
         let is_certain = match own {
             Admission::Admitted => is_current,
@@ -169,8 +192,7 @@ impl Auth {
             Admission::Refused => is_current && login.is_none(),
             Admission::Undecided => false,
         };
-        let has_leader = self.group.replica.get().is_some_and(|it| it.standing().2.is_some());
-        if is_certain || !has_leader {
+        if is_certain || !self.has_leader() {
             return own;
         }
         self.users_for_login().map_or(own, |users| judge(&users))

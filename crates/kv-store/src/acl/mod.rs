@@ -18,6 +18,8 @@ mod databases;
 
 mod denied;
 
+mod history;
+
 pub mod record;
 
 mod sight;
@@ -37,6 +39,7 @@ use kv_protocol::command::codec::{DecodeError, put_bytes, put_varint, take_byte,
 use kv_protocol::password::Password;
 
 pub use denied::Denied;
+use history::History;
 pub use sight::{Sight, Visibility};
 pub use user::{DefaultChannels, User, hash};
 
@@ -62,6 +65,7 @@ pub struct Directory {
     generation: u64,
     /// Sorted by name. `default` is always there.
     entries: Vec<Arc<Entry>>,
+    history: Arc<History>,
 }
 
 /// A user with its name, and with its part of the record.
@@ -85,7 +89,7 @@ impl Entry {
     }
 
     /// Takes the next user from the `rest` of a record.
-    fn take(rest: &mut &[u8], conf: Option<&str>) -> Result<Entry, DecodeError> {
+    fn take(rest: &mut &[u8]) -> Result<Entry, DecodeError> {
         let start = *rest;
         let name = Bytes::copy_from_slice(take_bytes(rest, "name", MAX_RULE_BYTES)?);
         let since = take_varint(rest)?;
@@ -95,12 +99,8 @@ impl Entry {
         };
         let count = take_count(rest, MAX_RULES)?;
         let rules = (0..count).map(|_| take_bytes(rest, "rule", MAX_RULE_BYTES));
-        let user = User::restore(since, follows_conf, &rules.collect::<Result<Vec<_>, _>>()?, conf);
-        let mut user = user.map_err(|_| DecodeError::Tag { what: "rule", tag: 0 })?;
-        // A configuration with a password never gives an open node, whatever is stored.
-        if name == DEFAULT && conf.is_some() && user.takes_any_password() {
-            user.follow_conf(conf);
-        }
+        let user = User::restore(since, follows_conf, &rules.collect::<Result<Vec<_>, _>>()?);
+        let user = user.map_err(|_| DecodeError::Tag { what: "rule", tag: 0 })?;
         Ok(Entry { name, user: Arc::new(user), stored: start[..start.len() - rest.len()].to_vec() })
     }
 }
@@ -125,7 +125,7 @@ fn take_generation(rest: &mut &[u8]) -> Result<u64, DecodeError> {
 impl Directory {
     /// A directory with only the user `default`.
     fn of_default(generation: u64, user: User) -> Directory {
-        Directory { generation, entries: vec![Arc::new(Entry::new(DEFAULT, user))] }
+        Directory { generation, entries: vec![Arc::new(Entry::new(DEFAULT, user))], history: Arc::default() }
     }
 
     /// The users in a `record` that [`Directory::record`] gave; without one there is only
@@ -142,10 +142,15 @@ impl Directory {
         let conf = conf.reveal();
         let Some(record) = record else { return Ok(Directory::of_default(0, User::initial(conf))) };
         let mut rest = &record[..];
-        let mut directory = Directory { generation: take_generation(&mut rest)?, entries: Vec::new() };
+        let generation = take_generation(&mut rest)?;
+        let mut directory = Directory { generation, entries: Vec::new(), history: Arc::default() };
         let mut known = known.map_or(&[][..], |known| &known.entries);
         for _ in 0..take_count(&mut rest, MAX_USERS)? {
             let name = take_bytes(&mut { rest }, "name", MAX_RULE_BYTES)?;
+            if name == history::NAME {
+                directory.history = Arc::new(History::take(&mut rest)?);
+                continue;
+            }
             known = &known[known.iter().take_while(|entry| &entry.name[..] < name).count()..];
             // The password of the conf file may have changed.
             let is_next = |entry: &Entry| entry.name != DEFAULT && rest.starts_with(&entry.stored);
@@ -156,23 +161,46 @@ impl Directory {
                 known = others;
                 directory.insert(Arc::clone(entry));
             } else {
-                directory.insert(Arc::new(Entry::take(&mut rest, conf)?));
+                directory.insert(Arc::new(Entry::take(&mut rest)?));
             }
         }
         if !rest.is_empty() {
             return Err(DecodeError::Trailing(rest.len()));
         }
         if directory.user(DEFAULT).is_none() {
-            directory.insert(Arc::new(Entry::new(DEFAULT, User::initial(conf))));
+            directory.insert(Arc::new(Entry::new(DEFAULT, User::initial(None))));
         }
+        directory.resolve_default(conf.map(|password| hash(password.as_bytes())));
         Ok(directory)
+    }
+
+    /// Gives `default` the password that the record leaves to a configuration. `conf` is the hash of
+    /// that of this node, which counts only while the cluster has recorded none.
+    fn resolve_default(&mut self, conf: Option<String>) {
+        let entry = &self.entries[self.find(DEFAULT).expect("each directory has the user default")];
+        // A configuration with a password never gives an open node, whatever is stored.
+        if !(entry.user.follows_conf || (conf.is_some() && entry.user.takes_any_password())) {
+            return;
+        }
+        let mut user = User::clone(&entry.user);
+        user.follow_conf(match (&self.history.configured, conf) {
+            (Some(configured), _) => Some(vec![configured.clone()]),
+            (None, Some(conf)) if self.has_had(&conf) => Some(Vec::new()),
+            (None, conf) => conf.map(|conf| vec![conf]),
+        });
+        let entry = Entry { name: entry.name.clone(), user: Arc::new(user), stored: entry.stored.clone() };
+        self.insert(Arc::new(entry));
     }
 
     /// The binary form.
     pub fn record(&self) -> Bytes {
         let mut out = vec![VERSION];
         put_varint(&mut out, self.generation);
-        put_varint(&mut out, self.entries.len() as u64);
+        let has_history = !self.history.hashes.is_empty();
+        put_varint(&mut out, self.entries.len() as u64 + u64::from(has_history));
+        if has_history {
+            self.history.put(&mut out);
+        }
         out.reserve_exact(self.entries.iter().map(|entry| entry.stored.len()).sum());
         self.entries.iter().for_each(|entry| out.extend_from_slice(&entry.stored));
         Bytes::from(out)
@@ -234,28 +262,108 @@ impl Directory {
     /// Returns a copy of the directory for its next change. `now` is the time since 1970.
     fn next(&self, now: Duration) -> Directory {
         let now = now.as_millis() as u64;
-        Directory { generation: now.max(self.generation.saturating_add(1)), entries: self.entries.clone() }
+        Directory { generation: now.max(self.generation.saturating_add(1)), ..self.clone() }
     }
 
-    /// The users after all of them have been replaced.
-    fn replaced_by(&self, others: &Directory, now: Duration) -> Directory {
-        Directory { entries: others.entries.clone(), ..self.next(now) }
+    /// The hash of the last password that the cluster has taken from a configuration.
+    pub fn configured_password(&self) -> Option<&str> {
+        self.history.configured.as_deref()
     }
 
-    /// The users after `default` has got all rights, and the password of the conf file.
-    pub(crate) fn unlock(&self, now: Duration) -> Directory {
+    /// Whether the cluster has recorded the password with this hash for `default`, now or earlier.
+    pub fn has_had(&self, hash: &str) -> bool {
+        self.history.hashes.contains(hash)
+    }
+
+    /// Stores a user. For `default` it also updates the history.
+    ///
+    /// # Errors
+    /// The record could not be read afterwards, which would lock all clients out.
+    fn store(&mut self, name: &[u8], user: User) -> Result<(), String> {
+        if name == DEFAULT && !user.follows_conf {
+            let former = Arc::clone(self.default_user());
+            let history = Arc::make_mut(&mut self.history);
+            if user.takes_any_password() {
+                // Nothing replaces these passwords, so a configuration may bring them back.
+                history.hashes.retain(|hash| !former.passwords().contains(hash));
+                history.configured = None;
+            } else {
+                history.hashes.extend(former.passwords().iter().chain(user.passwords()).cloned());
+                if former.follows_conf && history.configured.is_none() {
+                    history.configured = former.passwords().first().cloned();
+                }
+            }
+        }
+        let entry = Entry::new(name, user);
+        let is_readable = Entry::take(&mut &entry.stored[..]).is_ok();
+        self.insert(Arc::new(entry));
+        match is_readable && self.entries.len() < MAX_USERS && self.history.hashes.len() <= MAX_RULES {
+            true => Ok(()),
+            false => Err("too many rules, or too long ones".to_owned()),
+        }
+    }
+
+    /// The users after a restore of `others`. `default` keeps its passwords if the restore would
+    /// remove the configured one, bring back a replaced one, or leave none.
+    fn replaced_by(&self, others: &Directory, now: Duration) -> Result<Directory, String> {
+        let own = self.default_user();
+        let mut user = User::clone(others.default_user());
+        let is_replaced = |hash: &String| self.has_had(hash) && !own.passwords().contains(hash);
+        // If the source has had the passwords of this cluster, it knows what has become of them.
+        let is_unknown = own.passwords().iter().any(|hash| !others.has_had(hash));
+        let keeps_own = (self.history.configured.is_some() && is_unknown)
+            || user.passwords().iter().any(is_replaced)
+            || user.takes_any_password();
+        if keeps_own && !own.takes_any_password() {
+            user.set_passwords(own.passwords().to_vec());
+        } else if !user.takes_any_password() {
+            user.set_passwords(user.passwords().to_vec());
+        }
+        let mut directory = Directory { entries: others.entries.clone(), ..self.next(now) };
+        Arc::make_mut(&mut directory.history).hashes.extend(others.history.hashes.iter().cloned());
+        directory.store(DEFAULT, user).map(|()| directory)
+    }
+
+    /// The users after `default` has got all rights, and the configured password.
+    ///
+    /// # Errors
+    /// The history of its passwords is full.
+    pub fn unlock(&self, now: Duration) -> Result<Directory, String> {
+        let mut user = User::initial(None);
+        if let Some(configured) = &self.history.configured {
+            user.set_passwords(vec![configured.clone()]);
+        }
         let mut directory = self.next(now);
-        directory.insert(Arc::new(Entry::new(DEFAULT, User::initial(None))));
-        directory
+        directory.store(DEFAULT, user).map(|()| directory)
     }
 
-    /// The users after `default` has got the password of the conf file in place of its own.
-    pub fn following_conf(&self, now: Duration) -> Directory {
+    /// The users after the cluster has recorded the hash of a configured password, and that of the
+    /// `former` one. With `replaces`, it becomes the only password of `default`.
+    ///
+    /// # Errors
+    /// The history of its passwords is full.
+    pub fn configure(
+        &self,
+        hash: &str,
+        former: Option<&str>,
+        replaces: bool,
+        now: Duration,
+    ) -> Result<Directory, String> {
+        let mut directory = self.next(now);
+        let history = Arc::make_mut(&mut directory.history);
+        history.hashes.extend(former.into_iter().chain([hash]).map(str::to_owned));
+        history.configured = Some(hash.to_owned());
         let mut user = User::clone(self.default_user());
-        user.follow_conf(None);
-        let mut directory = self.next(now);
-        directory.insert(Arc::new(Entry::new(DEFAULT, user)));
-        directory
+        if replaces {
+            user.set_passwords(vec![hash.to_owned()]);
+        }
+        directory.store(DEFAULT, user).map(|()| directory)
+    }
+
+    /// Whether commands have made users, or have changed `default`.
+    fn has_own_users(&self) -> bool {
+        let describe = |users: &Directory| users.default_user().describe(DEFAULT);
+        self.entries.len() > 1 || !self.unlock(Duration::ZERO).is_ok_and(|it| describe(&it) == describe(self))
     }
 
     /// The users after `ACL SETUSER name rule ...`.
@@ -292,15 +400,7 @@ impl Directory {
                 return Err(format!("Error in ACL SETUSER modifier '{shown}': {error}"));
             }
         }
-        let entry = Entry::new(name, changed);
-        // The rules of earlier requests count, too. A record that cannot be read would lock all
-        // clients out.
-        let is_readable = Entry::take(&mut &entry.stored[..], None).is_ok();
-        directory.insert(Arc::new(entry));
-        match is_readable && directory.entries.len() <= MAX_USERS {
-            true => Ok(directory),
-            false => Err("too many rules, or too long ones".to_owned()),
-        }
+        directory.store(name, changed).map(|()| directory)
     }
 
     /// The users without some of them, and how many were there.

@@ -67,6 +67,12 @@ pub fn is_open(record: Option<&Bytes>, has_conf_password: bool) -> Result<bool, 
     Ok(default.is_open() && !(has_conf_password && default.follows_conf))
 }
 
+/// Whether a record has more than `default` with its initial rights and the configured password.
+/// One that cannot be read may have more.
+pub fn has_own_users(record: Option<&Bytes>) -> bool {
+    !parse(record, &Password::default()).is_ok_and(|users| !users.has_own_users())
+}
+
 fn parse_beside(
     record: Option<&Bytes>,
     conf: &Password,
@@ -102,7 +108,6 @@ pub fn unlock(
     deletes_unreadable: bool,
     now: Duration,
 ) -> Result<(), Error> {
-    // The nodes know the password.
     let conf = Password::default();
     let parse = |record: Option<&Bytes>| match parse(record, &conf) {
         Err(_) if deletes_unreadable => parse(None, &conf),
@@ -113,10 +118,11 @@ pub fn unlock(
         }),
         users => users,
     };
-    change_parsed(run, parse, |users| Ok((Some(users.unlock(now)), ()))).map(drop)
+    change_parsed(run, parse, |users| Ok((Some(users.unlock(now)?), ()))).map(drop)
 }
 
-/// Replaces all users by those of another `record`, for example of a backup.
+/// Replaces all users by those of another `record`, for example of a backup. The configured password
+/// of `default` stays in force, and none that was replaced returns.
 ///
 /// # Errors
 /// As [`change`].
@@ -127,7 +133,7 @@ pub fn replace(
 ) -> Result<(), Error> {
     let conf = Password::default();
     let others = parse(Some(record), &conf)?;
-    change(run, &conf, None, |users| Ok((Some(users.replaced_by(&others, now)), ()))).map(drop)
+    change(run, &conf, None, |users| Ok((Some(users.replaced_by(&others, now)?), ()))).map(drop)
 }
 
 fn change_parsed<T>(

@@ -205,9 +205,59 @@ fn the_default_user_has_the_password_of_the_conf_file_until_it_gets_another_one(
     let own = read(Some(&record), "four");
     assert!(own.log_in(DEFAULT, b"three").is_some() && own.log_in(DEFAULT, b"two").is_some());
     assert!(own.log_in(DEFAULT, b"four").is_none());
-    let record = own.change(DEFAULT, &rules("reset"), NONE, NOW).unwrap().unlock(NOW).record();
+    let record = own.change(DEFAULT, &rules("reset"), NONE, NOW).unwrap().unlock(NOW).unwrap().record();
     let unlocked = read(Some(&record), "four");
-    assert!(unlocked.log_in(DEFAULT, b"four").is_some() && unlocked.default_user().is_free());
+    assert!(unlocked.log_in(DEFAULT, b"two").is_some() && unlocked.default_user().is_free());
+}
+
+/// The users of a cluster whose configuration has had these passwords.
+fn configured(passwords: &[&str]) -> Directory {
+    let next = |users: Directory, it: &&str| users.configure(&hash(it.as_bytes()), None, true, NOW).unwrap();
+    passwords.iter().fold(initial(), next)
+}
+
+/// The passwords among `a` to `d` with which `default` logs in at a node that has `conf`.
+fn admitted(users: &Directory, conf: &str) -> String {
+    let users = Directory::read(Some(&users.record()), &Password::new(conf), None).unwrap();
+    "abcd".chars().filter(|it| users.log_in(DEFAULT, &[*it as u8]).is_some()).collect()
+}
+
+#[test]
+fn a_recorded_password_counts_whatever_the_configuration_of_a_node_has() {
+    let users = configured(&["a", "b"]);
+    assert_eq!(["", "a", "b", "d"].map(|conf| admitted(&users, conf)), ["b"; 4]);
+    assert!(!record::has_own_users(Some(&users.record())) && users.users().len() == 1);
+
+    let commanded = users.change(DEFAULT, &rules("resetpass >c"), NONE, NOW).unwrap();
+    assert!(record::has_own_users(Some(&commanded.record())));
+    assert_eq!([admitted(&commanded, "b"), admitted(&commanded.unlock(NOW).unwrap(), "a")], ["c", "b"]);
+
+    let opened = users.change(DEFAULT, &rules("nopass"), NONE, NOW).unwrap();
+    assert_eq!(["", "a", "b"].map(|conf| admitted(&opened, conf)), ["abcd", "", "b"]);
+}
+
+#[test]
+fn a_restore_keeps_the_configured_password_and_brings_no_replaced_one() {
+    let commanded = |users: Directory, line| users.change(DEFAULT, &rules(line), NONE, NOW).unwrap();
+    let restore = |own: Directory, backup: Directory| admitted(&own.replaced_by(&backup, NOW).unwrap(), "");
+    assert_eq!(restore(configured(&["a", "b"]), configured(&["a"])), "b");
+    assert_eq!(restore(configured(&["d"]), commanded(configured(&["a"]), ">b")), "d");
+    assert_eq!(restore(configured(&["d"]), initial()), "d");
+    assert_eq!(restore(configured(&["a"]), commanded(configured(&["a"]), "resetpass >c")), "c");
+    assert_eq!(restore(initial(), configured(&["a"])), "a");
+    let former = commanded(initial(), ">a >b");
+    assert_eq!(restore(commanded(former.clone(), "<b"), former), "a");
+}
+
+#[test]
+fn the_history_has_the_layout_of_a_user_that_cannot_log_in() {
+    let record = configured(&["a", "b"]).record();
+    let mut rest = &record[..];
+    take_generation(&mut rest).unwrap();
+    assert_eq!(take_count(&mut rest, MAX_USERS).unwrap(), 2);
+    let Entry { name, user, .. } = Entry::take(&mut rest).unwrap();
+    assert!(user.passwords().len() == 2 && !user.admits(&hash(b"b")));
+    assert!(initial().change(&name, &[], NONE, NOW).is_err());
 }
 
 #[test]
@@ -285,7 +335,7 @@ fn users_that_cannot_be_read_are_not_replaced() {
             }
         })
     };
-    let edit = |users: &Directory| Ok((Some(users.unlock(NOW)), ()));
+    let edit = |users: &Directory| Ok((Some(users.unlock(NOW)?), ()));
     let error = record::change(run, &Password::default(), None, edit).unwrap_err().to_string();
     assert!(error.starts_with("the users cannot be read"), "{error}");
     let error = record::unlock(run, false, NOW).unwrap_err().to_string();

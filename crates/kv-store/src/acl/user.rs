@@ -40,7 +40,7 @@ pub struct User {
     sanitizes: bool,
     /// The hashes of the passwords.
     passwords: Vec<String>,
-    /// The password is that of the conf file, which is not part of the replicated state.
+    /// The record has no password for the user, and leaves it to the configuration.
     pub(super) follows_conf: bool,
     rights: Selector,
     /// Further sets of rules. A request is allowed if one of all sets allows it.
@@ -157,7 +157,7 @@ impl User {
             rights.apply(rule.as_bytes(), Origin::Log).expect("the rule is one of Redis");
         }
         let mut user = User { is_on: true, rights, ..User::new(0) };
-        user.follow_conf(conf);
+        user.follow_conf(conf.map(|password| vec![hash(password.as_bytes())]));
         user
     }
 
@@ -166,23 +166,26 @@ impl User {
         self.follows_conf
     }
 
-    pub(super) fn follow_conf(&mut self, conf: Option<&str>) {
+    /// Gives the user these hashes without storing them. With `None`, any password is right.
+    pub(super) fn follow_conf(&mut self, passwords: Option<Vec<String>>) {
         self.follows_conf = true;
-        self.takes_any_password = conf.is_none();
-        self.passwords = conf.iter().map(|password| hash(password.as_bytes())).collect();
+        self.takes_any_password = passwords.is_none();
+        self.passwords = passwords.unwrap_or_default();
+    }
+
+    /// Replaces the passwords by those with these hashes.
+    pub(super) fn set_passwords(&mut self, passwords: Vec<String>) {
+        self.follows_conf = false;
+        self.takes_any_password = false;
+        self.passwords = passwords;
     }
 
     /// A user from the rules that [`User::stored`] gave.
-    pub(super) fn restore(
-        since: u64,
-        follows_conf: bool,
-        rules: &[&[u8]],
-        conf: Option<&str>,
-    ) -> Result<User, &'static str> {
+    pub(super) fn restore(since: u64, follows_conf: bool, rules: &[&[u8]]) -> Result<User, &'static str> {
         let mut user = User::new(since);
         rules.iter().try_for_each(|rule| user.apply_from(rule, Origin::Log))?;
         if follows_conf {
-            user.follow_conf(conf);
+            user.follow_conf(None);
         }
         Ok(user)
     }

@@ -47,6 +47,7 @@ const UPGRADE_STEPS: &str = "the peer port needs a login, also from kvctl and Ru
 pub fn check(config: &Config) -> Result<(), NodeError> {
     check_certificates(config)?;
     credentials::read(config)?;
+    credentials::check_kept_password(config)?;
     open_buckets(&config.settings)?;
     Traces::check(&config.settings).map_err(no_traces)?;
     config.nodes.keys().try_for_each(|id| directory::check(&config.settings.data, NodeId(*id)))

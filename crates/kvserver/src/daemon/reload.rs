@@ -127,6 +127,9 @@ impl Reload {
             if !self.auth.needs_password() {
                 self.auth.check_closing()?;
             }
+            if password.reveal().is_none() {
+                self.auth.record_password()?;
+            }
             self.auth.note_password(&password);
             self.resp.iter().for_each(|resp| resp.set_password(password.clone()));
             tracing::info!("the password of the configuration has changed");

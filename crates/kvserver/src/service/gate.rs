@@ -34,8 +34,8 @@ use super::login::{Caller, Claim, Identity, identity};
 
 /// What a user needs for a method.
 enum Needs {
-    /// Its password only: the HTTP port shows the same to everybody. A password that this node
-    /// knows works without a leader.
+    /// Its password only: the HTTP port shows the same to everybody. A node that has caught up
+    /// since its start needs no leader for that.
     Password,
     /// These rights.
     Rights(fn(&Rights) -> Result<(), String>),
@@ -122,12 +122,7 @@ impl Gate {
         match identity(cx) {
             None => admit_stranger(&self.auth, cx),
             Some(Identity::Secret { .. }) => Ok(()),
-            Some(Identity::User(_)) if known_rights(&self.auth, cx).is_ok() => Ok(()),
-            // The user may be new, and this node may be behind.
-            Some(Identity::User(claim)) => {
-                let users = self.auth.users_for_login().map_err(cannot_check)?;
-                admit(&self.auth, cx, &users, claim).map(drop)
-            }
+            Some(Identity::User(claim)) => check_password(&self.auth, cx, claim),
         }
     }
 
@@ -165,13 +160,7 @@ impl Gate {
         };
         match FOR_USERS.iter().find(|row| (row.0, row.1) == (service, method)) {
             None => Err(denied("this method needs the cluster secret".to_owned())),
-            // A witness knows only the password of its configuration file.
-            Some((.., Needs::Password)) if self.is_witness && self.auth.has_other_leader() => {
-                current_rights(&self.auth, cx, claim).map(drop)
-            }
-            // The user may be new, and this node may be behind.
-            Some((.., Needs::Password)) if known_rights(&self.auth, cx).is_ok() => Ok(()),
-            Some((.., Needs::Password)) => current_rights(&self.auth, cx, claim).map(drop),
+            Some((.., Needs::Password)) => check_password(&self.auth, cx, claim),
             Some((.., Needs::Rights(check))) => {
                 check(&current_rights(&self.auth, cx, claim)?).map_err(denied)
             }
@@ -206,6 +195,19 @@ pub(super) fn rights(auth: &Auth, cx: &CallContext) -> Result<Option<Rights>, St
 pub(super) fn known_rights(auth: &Auth, cx: &CallContext) -> Result<Option<Rights>, Status> {
     let Some(Identity::User(claim)) = identity(cx) else { return Ok(None) };
     admit(auth, cx, &auth.known_users(), claim).map(Some)
+}
+
+/// Checks the password of a user. The leader decides unless this node is current and admits it.
+fn check_password(auth: &Auth, cx: &CallContext, claim: &Claim) -> Result<(), Status> {
+    let is_known = auth.had_current_users() && admit(auth, cx, &auth.known_users(), claim).is_ok();
+    if is_known && (auth.has_current_users() || !auth.has_leader()) {
+        return Ok(());
+    }
+    match auth.users_for_login() {
+        Ok(users) => admit(auth, cx, &users, claim).map(drop),
+        Err(_) if is_known => Ok(()),
+        Err(error) => Err(cannot_check(error)),
+    }
 }
 
 fn current_rights(auth: &Auth, cx: &CallContext, claim: &Claim) -> Result<Rights, Status> {
@@ -275,6 +277,11 @@ pub(super) fn check_users(auth: &Auth, cx: &CallContext, calls: &[Call]) -> Resu
     if let Some(Identity::Secret { node: Some(_) }) = identity(cx) {
         audit(cx, format_args!("forwarded change of the users"));
         return Ok(());
+    }
+    // The caller keeps the passwords that it has read. If this changes them, it reads them again.
+    if auth.has_conf_password() {
+        // It fails for users that cannot be read, which the caller may be about to delete.
+        let _ = auth.record_password();
     }
     let closes = record::is_open(write.words.get(2), false).is_ok_and(|is_open| !is_open);
     if closes && !auth.needs_password() {
