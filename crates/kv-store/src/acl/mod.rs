@@ -320,6 +320,10 @@ impl Directory {
             user.set_passwords(user.passwords().to_vec());
         }
         let mut directory = Directory { entries: others.entries.clone(), ..self.next(now) };
+        if own.is_open() && !user.is_open() {
+            // As another user, it ends the connections that have never logged in.
+            user.since = directory.generation;
+        }
         Arc::make_mut(&mut directory.history).hashes.extend(others.history.hashes.iter().cloned());
         directory.store(DEFAULT, user).map(|()| directory)
     }

@@ -130,6 +130,6 @@ fn with_the_same_flags_low_ids_found_a_cluster_and_high_ones_join_it() {
         format!("node 2 does not answer at {typo}: Connection refused. Start it first, with --join");
     assert_fails(&both.kvctl(&["member", "replace", "1", "2", &typo, "--timeout-ms", "30000"]), 1, &refusal);
     let output = both.kvctl(&["member", "add", "1", &address, "--resp", &typo, "--timeout-ms", "30000"]);
-    assert_fails(&output, 0, &format!("To correct it: kvctl member add 1 {address} --resp HOST:PORT"));
+    assert_fails(&output, 4, &format!("To correct it: kvctl member add 1 {address} --resp HOST:PORT"));
     assert_eq!(output.stdout, b"OK\n");
 }

@@ -107,10 +107,10 @@ fn the_history_is_private_and_has_no_line_that_begins_with_a_blank() {
 }
 
 #[test]
-fn a_terminal_gets_data_quoted_and_a_pipe_gets_it_as_it_is() {
+fn a_terminal_gets_data_quoted_and_a_pipe_gets_it_escaped() {
     let (fixture, _node) = start();
     fixture.kvctl(&["put", "k\ney", "\x1b[2J"]);
-    assert_eq!(text(&fixture.kvctl(&["scan", "k"])), "k\ney\t\x1b[2J\n");
+    assert_eq!(text(&fixture.kvctl(&["scan", "k"])), "k\\ney\t\\x1b[2J\n");
     let mut terminal = Terminal::open(&fixture);
     terminal.press("SCAN k\r", "\n\"k\\ney\"\t\"\\x1b[2J\"\r\n");
     terminal.press("get \"k\\ney\"\r", "\n\"\\x1b[2J\"\r\n");

@@ -257,7 +257,10 @@ fn keys_that_clients_have_written_again_are_named_and_come_back_beside_the_new_o
     printed(&store.fixture, &format!("backup {file}"));
     store.ask(&format!("FLUSHALL;RPUSH queue new{}", counters(1)));
 
-    let report = reported(&store.fixture, &format!("restore {file} --match * --dry-run --left-out {names}"));
+    let report = reported(
+        &store.fixture,
+        &format!("restore {file} --match * --keep-existing --dry-run --left-out {names}"),
+    );
     assert_eq!([&report["keys"], &report["left_out"]["that the cluster has"]], [1, 26]);
     assert_eq!(report["left_out_names"]["that the cluster has"].as_array().unwrap().len(), 20);
     let names = std::fs::read_to_string(names).unwrap();
@@ -340,11 +343,20 @@ fn a_restore_closes_the_cluster_as_its_source_was_and_outlasts_its_own_login() {
             assert_fails(&new.kvctl(&format!("restore {file} --match *")), 1, "--no-users");
         }
         new.restore(&format!("{file} --dry-run"));
+        let mut stranger = BufReader::new(TcpStream::connect(format!("{}:11010", new.host)).unwrap());
+        let mut ask_stranger = |command: &str| {
+            let mut reply = String::new();
+            // The restore may close the connection.
+            drop(write!(stranger.get_mut(), "{command}\r\n").and_then(|()| stranger.read_line(&mut reply)));
+            reply
+        };
+        ask_stranger("PING");
         let mut restore = Command::new(kvctl_path());
         restore.args(["-e", &format!("{}:11000", new.host), "restore", &file]).args(login);
         restore.envs(login.first().map(|_| ("KVCTL_PASSWORD", "configured")));
         assert_fails(&restore.output().unwrap(), 0, "restored 2 users");
         assert!(new.ask("GET salary").starts_with("-NOAUTH"));
+        assert!(!ask_stranger("GET salary").starts_with('$'));
         assert_eq!(new.ask("AUTH admin own;GET salary;ACL USERS"), "OK 100 admin default");
     }
 
@@ -715,7 +727,7 @@ fn the_files_of_one_shard_are_not_taken_for_the_whole_store() {
     for command in ["shard enable", &format!("shard add {}:11000", second.host), "shard move 15495 --to 1"] {
         printed(&first.fixture, command);
     }
-    assert_eq!(first.ask("MSET a 1 b 2"), "OK");
+    assert_eq!(first.ask("SET a 1;SET b 2"), "OK OK");
     let mut node = first.node.take().unwrap();
     node.signal("TERM");
     assert!(node.0.wait().unwrap().success());
