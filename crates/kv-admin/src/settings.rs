@@ -4,6 +4,7 @@ mod edits;
 mod overrides;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -27,16 +28,25 @@ pub struct StoredSettings {
     space: Arc<Space>,
     /// What the data directory has. `None` until the edits of the configuration file are applied.
     recorded: Mutex<Option<Overrides>>,
+    /// What the data directory had at the start.
+    former: Overrides,
+    /// The configuration file has edits that are not in force yet.
+    has_edits: AtomicBool,
+    /// It has an edit of `max_memory` that this node must not impose on the other shards.
+    has_refused_edit: AtomicBool,
 }
 
 impl StoredSettings {
+    /// With `follows_edits`, the caller must [start](StoredSettings::start) it. Called in a fiber.
     pub fn new(
         config: &Arc<Config>,
         group: &Arc<Group>,
         shards: &Arc<Shards>,
         barrier: &Arc<ReadBarrier>,
         space: &Arc<Space>,
+        follows_edits: bool,
     ) -> Arc<StoredSettings> {
+        let former = if follows_edits { edits::read(config, group, space) } else { Overrides::default() };
         Arc::new(StoredSettings {
             config: Arc::clone(config),
             group: Arc::clone(group),
@@ -44,6 +54,9 @@ impl StoredSettings {
             barrier: Arc::clone(barrier),
             space: Arc::clone(space),
             recorded: Mutex::new(None),
+            has_edits: AtomicBool::new(former.is_edited_in(&config.settings)),
+            has_refused_edit: AtomicBool::new(false),
+            former,
         })
     }
 

@@ -276,7 +276,7 @@ settings! {
     activedefrag: bool = "on", "on or off", switch,
         "Whether the node defragments its memory when the resident size exceeds what it counts. Without that, values that change in size can take several times max_memory. CONFIG SET activedefrag changes it for one node, until its restart.";
     maxmemory_policy: Option<Stored> = "", "a policy of Redis, empty for noeviction", declared("maxmemory-policy"),
-        "Which keys are evicted at max_memory, such as allkeys-lru. This key and the next eight are settings of CONFIG SET. A value of CONFIG SET or of a restore lasts through restarts, until you edit its key in the file and restart a node. With shards, the file of shard 0 counts. Equal on all nodes.", equal in Store;
+        "Which keys are evicted at max_memory, such as allkeys-lru. This key and the next eight are settings of CONFIG SET. A value of CONFIG SET or of a restore lasts through restarts, until you edit its key in the file and restart a node. Equal on all nodes.", equal in Store;
     notify_keyspace_events: Option<Stored> = "", "letters of Redis, empty for none", declared("notify-keyspace-events"),
         "The classes of keyspace notifications, such as Ex for expired keys.";
     slowlog_log_slower_than: Option<Stored> = "", "microseconds, -1 for never, empty for 10000", declared("slowlog-log-slower-than"),

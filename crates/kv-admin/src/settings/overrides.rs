@@ -47,6 +47,11 @@ impl Overrides {
         Overrides(text.lines().filter_map(entry).collect())
     }
 
+    /// Whether `settings` have another value than the recorded one for a key with an override.
+    pub(super) fn is_edited_in(&self, settings: &Settings) -> bool {
+        Overrides::of(settings, |name| Some(self.0.get(name)?.stored)) != *self
+    }
+
     /// Returns the settings whose keys were edited since `former`, with their new values. A setting
     /// that `CONFIG SET` has changed since `former` is left out, because that change may be the
     /// later one. `max_memory` is the limit of the node without an override.

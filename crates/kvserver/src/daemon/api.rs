@@ -78,6 +78,9 @@ impl Serve for Api {}
 
 impl Run for Api {
     fn run(&self, programs: &[Program], options: &RequestOptions, port: Port) -> Answers {
+        if let Err(error) = self.stored_settings.await_edits(options.deadline) {
+            return programs.iter().map(|_| Err(error.clone())).collect();
+        }
         self.shards.run(programs, options, port)
     }
 }
@@ -169,6 +172,7 @@ impl Status for Api {
         }
         self.auth.check_lockout()?;
         self.reporter.readiness()?;
+        self.stored_settings.check_edits()?;
         if self.auth.has_new_password() {
             return Err("the changed password of the configuration is not in force yet".to_owned());
         }
@@ -230,7 +234,7 @@ impl Cluster for Api {
     }
 
     fn knew_users(&self) -> bool {
-        self.group.knew_users()
+        self.group.knew_users() && !self.stored_settings.has_edits()
     }
 
     fn confirm_users(&self, as_of: Instant) {

@@ -161,7 +161,13 @@ fn open_rpc(
 ) -> Result<fiber_rpc::ServerHandle, NodeError> {
     let settings = &node.config.settings;
     let members = Arc::clone(&node.members);
-    let gate = Gate::new(Arc::clone(&node.requests.auth), node.group.config.is_witness, &node.metrics);
+    let stored_settings = Arc::clone(&node.upkeep.stored_settings);
+    let gate = Gate::new(
+        Arc::clone(&node.requests.auth),
+        stored_settings,
+        node.group.config.is_witness,
+        &node.metrics,
+    );
     let server = Server::builder()
         .admission(PeerAdmission {
             gate: gate.clone(),

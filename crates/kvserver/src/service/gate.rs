@@ -15,6 +15,7 @@ use bytes::Bytes;
 use fiber_rpc::intercept::{IncomingCall, Interceptor, Next};
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::time;
+use kv_admin::settings::StoredSettings;
 use kv_archive::calls;
 use kv_node::auth::rights::Rights;
 use kv_node::auth::users::Auth;
@@ -105,16 +106,22 @@ pub(super) fn is_for_users(service: &str) -> bool {
 #[derive(Clone)]
 pub(crate) struct Gate {
     auth: Arc<Auth>,
+    settings: Arc<StoredSettings>,
     is_witness: bool,
     refusals: Arc<Counter>,
     log: Arc<Throttle>,
 }
 
 impl Gate {
-    pub(crate) fn new(auth: Arc<Auth>, is_witness: bool, metrics: &Registry) -> Gate {
+    pub(crate) fn new(
+        auth: Arc<Auth>,
+        settings: Arc<StoredSettings>,
+        is_witness: bool,
+        metrics: &Registry,
+    ) -> Gate {
         let help = "Calls on the peer port that were refused for a missing login or permission.";
         let refusals = metrics.counter("kv_peer_port_refusals_total", help, &[]);
-        Gate { auth, is_witness, refusals, log: Arc::default() }
+        Gate { auth, settings, is_witness, refusals, log: Arc::default() }
     }
 
     /// Checks whether a connection has a valid login, or needs none.
@@ -145,6 +152,22 @@ impl Gate {
         }
     }
 
+    /// Holds a clerk's request for keys back until the edits of the configuration file are in force.
+    /// The calls of nodes pass, because they may carry those edits.
+    fn await_settings(&self, call: &IncomingCall<'_>) -> Result<(), Status> {
+        let cx = call.context();
+        let is_for_keys = || {
+            let row = FOR_USERS.iter().find(|row| (row.0, row.1) == (call.service(), call.method()));
+            matches!(row, Some((.., Needs::Arguments)))
+        };
+        if !self.settings.has_edits() || origin(cx).is_some() || !is_for_keys() {
+            return Ok(());
+        }
+        let waited =
+            self.settings.await_edits(cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE));
+        waited.map_err(|error| Status::not_executed(Code::Unavailable, error.to_string()))
+    }
+
     fn check(&self, call: &IncomingCall<'_>) -> Result<(), Status> {
         let cx = call.context();
         let service = call.service();
@@ -171,7 +194,7 @@ impl Gate {
 
 impl Interceptor for Gate {
     fn intercept(&self, call: &mut IncomingCall<'_>, next: Next<'_>) -> Result<Bytes, Status> {
-        let result = self.check(call).and_then(|()| next.run(call));
+        let result = self.check(call).and_then(|()| self.await_settings(call)).and_then(|()| next.run(call));
         if let Err(status) = &result {
             self.note_refusal(call.context(), call.service(), status);
         }

@@ -56,7 +56,8 @@ impl Upkeep {
         let rdb_file = RdbFile::new(config, group, barrier, &lifecycle).filter(|_| !group.config.is_witness);
         let consistency = ConsistencyCheck::new(config, check_result, space, roster, peers, group, reporter);
         let changes = MemberChanges::new(config, peers, group, forwarder, sharing);
-        let stored_settings = StoredSettings::new(config, group, shards, barrier, space);
+        let stored_settings =
+            StoredSettings::new(config, group, shards, barrier, space, !lifecycle.is_redis_server);
         Upkeep {
             job_watch,
             space_watch,
