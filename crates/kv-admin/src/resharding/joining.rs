@@ -11,6 +11,7 @@ use kv_process::runtime::at_once;
 use kv_protocol::command::{Program, Reply, random};
 use kv_protocol::slots::{FIRST_SHARD, Map, Ownership, Routes, ShardId, Standing};
 use kv_protocol::wire::shards::Description;
+use kv_store::acl::record;
 use kv_store::keyspace::USERS;
 use kv_store::redis::DATABASE_RULES;
 
@@ -81,7 +82,7 @@ impl Resharder {
         let ask = |name, argument| {
             self.corrector.run_at(&new.leader, command(name, [Bytes::from_static(argument)]))
         };
-        let has_users = matches!(ask("get", USERS).map_err(not_ready)?, Reply::Bulk(_));
+        let has_users = matches!(ask("get", USERS).map_err(not_ready)?, Reply::Bulk(it) if record::has_own_users(Some(&it)));
         let has_functions =
             matches!(ask("function", b"list").map_err(not_ready)?, Reply::Array(it) if !it.is_empty());
         for (_, what) in [(has_users, "users"), (has_functions, "functions")].iter().filter(|it| it.0) {

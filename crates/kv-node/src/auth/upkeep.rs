@@ -250,3 +250,30 @@ impl Auth {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kv_config::Password;
+    use kv_store::acl::hash;
+
+    use super::*;
+
+    /// The configured password of a cluster that has gone from `a` to `b`, after the start of a node.
+    fn after_start(own: &str, former: &str, seen: Option<&str>) -> &'static str {
+        let hash = |password: &str| hash(password.as_bytes());
+        let users = record::parse(None, &Password::default()).unwrap();
+        let users = users.configure(&hash("b"), Some(&hash("a")), true, Duration::ZERO).unwrap();
+        let applied = Applied { own: hash(former), recorded: seen.map(hash) };
+        let proposal = Proposal { own: &hash(own), applied: &applied, is_live: false, may_record: true };
+        let users = proposal.apply(&users).unwrap().unwrap_or(users);
+        ["a", "b", "c"].into_iter().find(|it| users.default_user().passwords() == [hash(it)]).unwrap()
+    }
+
+    #[test]
+    fn only_an_edit_that_is_certainly_the_latest_replaces_the_password() {
+        assert_eq!(after_start("c", "b", Some("b")), "c");
+        assert_eq!(after_start("a", "b", Some("b")), "b", "it was replaced");
+        assert_eq!(after_start("c", "a", Some("a")), "b", "the node has missed a change");
+        assert_eq!(after_start("c", "c", None), "b", "the directory is new");
+    }
+}

@@ -30,6 +30,26 @@ impl Nodes {
         nodes
     }
 
+    /// Starts a node whose variable has `password`, which may be empty.
+    fn start_with(&self, id: usize, password: &str) -> Guard {
+        let mut node = self.fixture.kvserver(&["--id", &id.to_string()]);
+        Guard::start(node.env("KVSERVER_PASSWORD", password).stderr(Stdio::null()))
+    }
+
+    /// As [`Nodes::start`], with a password for each node.
+    fn start_all_with(&self, passwords: [&str; 3]) -> [Guard; 3] {
+        let nodes = [0, 1, 2].map(|id| self.start_with(id, passwords[id]));
+        self.http.into_iter().for_each(|port| await_readyz(port, READY));
+        nodes
+    }
+
+    /// Waits until both data nodes know that the cluster has recorded `password`.
+    fn await_record(&self, password: &str) {
+        let has = |id| std::fs::read(self.fixture.data().join(format!("node-{id}/recorded-password")));
+        let hash = kv_store::acl::hash(password.as_bytes());
+        wait_until("the record", || (0..2).all(|id| has(id).is_ok_and(|it| it == hash.as_bytes())));
+    }
+
     /// Whether all data nodes accept `password` for `default`, or `None` if they differ.
     fn accept(&self, password: &str) -> Option<bool> {
         let [first, second] = self.resp.map(|port| redis(port, &format!("AUTH {password}")) == "+OK");
@@ -70,7 +90,7 @@ fn a_password_of_the_file_closes_the_peer_ports() {
 
     // The password gives the rights of `default`, and no more.
     assert_eq!(redis_with(nodes.resp[0], "pw", "ACL SETUSER default -@dangerous -set"), "+OK");
-    assert_fails(&nodes.fixture.kvctl(&["put", "k", "v"]), 1, "permission denied");
+    assert_fails(&kvctl_at(nodes.rpc[0], "--user default put k v").output().unwrap(), 1, "permission denied");
     let secret = nodes.fixture.data().join("cluster-secret");
     assert!(nodes.fixture.kvctl(&["--secret-file", secret.to_str().unwrap(), "unlock"]).status.success());
 }
@@ -151,6 +171,109 @@ fn a_changed_password_replaces_those_of_commands() {
 }
 
 #[test]
+fn a_store_stays_closed_without_its_configured_password_until_a_command_opens_it() {
+    let nodes = Nodes::new("");
+    let running = nodes.start_all_with(["pw"; 3]);
+    nodes.await_record("pw");
+    drop(running);
+
+    let [_first, second, _witness] = nodes.start_all_with([""; 3]);
+    nodes.assert_closed();
+    drop(second);
+    std::fs::remove_dir_all(nodes.fixture.data().join("node-1")).unwrap();
+    let _second = nodes.start_with(1, "");
+    await_readyz(nodes.http[1], READY);
+    assert!(nodes.resp.iter().all(|port| redis(*port, "GET k").starts_with("-NOAUTH")));
+    assert!(http_get(nodes.http[1], "/overview").starts_with("HTTP/1.1 401"));
+
+    assert_eq!(redis_with(nodes.resp[1], "pw", "ACL SETUSER default nopass"), "+OK");
+    assert_eq!(redis(nodes.resp[1], "SET k v"), "+OK");
+}
+
+#[test]
+fn a_node_does_not_start_without_a_password_that_its_cluster_has_not_recorded() {
+    let fixture = Fixture::new(1, "");
+    let directory = fixture.data().join("node-0");
+    let node = Guard::start(fixture.kvserver(&["--id", "0"]).stderr(Stdio::null()));
+    fixture.wait_until_served();
+    drop(node);
+    std::fs::write(directory.join("applied-password"), kv_store::acl::hash(b"pw")).unwrap();
+    for arguments in [&["check"][..], &["--id", "0"]] {
+        assert_fails(&fixture.kvserver(arguments).output().unwrap(), 1, "had a password at its last start");
+    }
+}
+
+#[test]
+fn no_file_of_a_node_that_returns_brings_a_replaced_password_back() {
+    let nodes = Nodes::new("");
+    let running = nodes.start_all_with(["pw"; 3]);
+    nodes.await_record("pw");
+    drop(running);
+
+    let [first, second, witness] = nodes.start_all_with(["second", "pw", "pw"]);
+    nodes.await_record("second");
+    assert_eq!(["pw", "second"].map(|it| nodes.accept(it)), [Some(false), Some(true)]);
+    assert_eq!(redis_with(nodes.resp[1], "second", "ACL SETUSER default resetpass >third"), "+OK");
+    drop((first, second));
+
+    // Without a leader, neither a witness nor a node that starts trusts its own file.
+    let lone = |port| {
+        wait_for_ok(TIMEOUT, || TcpStream::connect(("127.0.0.1", port)));
+        let output = kvctl_at(port, "--user default status --timeout-ms 2000").output().unwrap();
+        assert!(!output.status.success(), "{}", text(&output));
+    };
+    lone(nodes.rpc[2]);
+    drop(witness);
+    let second = nodes.start_with(1, "pw");
+    lone(nodes.rpc[1]);
+    drop(second);
+
+    for passwords in [["second"; 3], ["pw"; 3]] {
+        let _running = nodes.start_all_with(passwords);
+        assert_eq!(
+            ["pw", "second", "third"].map(|it| nodes.accept(it)),
+            [Some(false), Some(false), Some(true)]
+        );
+    }
+}
+
+#[test]
+fn only_a_node_with_a_password_answers_to_a_name_that_is_not_configured() {
+    let (fixture, ports) = Fixture::with_listeners("");
+    let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stderr(Stdio::null()));
+    await_readyz(ports.http, READY);
+    let status = |path: &str| {
+        let mut stream = connect(ports.http);
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: other.example\r\nConnection: close\r\n\r\n").unwrap();
+        std::io::read_to_string(stream).unwrap()[9..12].to_owned()
+    };
+    assert_eq!(["/", "/status", "/metrics", "/readyz"].map(status), ["403", "403", "403", "200"]);
+    assert_eq!(redis(ports.resp, "ACL SETUSER default >pw"), "+OK");
+    assert_eq!(["/", "/metrics"].map(status), ["401", "200"]);
+}
+
+#[test]
+fn an_edited_setting_is_in_force_for_the_first_request() {
+    let (fixture, ports) = Fixture::with_listeners("");
+    let start = |limit: &str| {
+        let node = Guard::start(fixture.kvserver(&["--id", "0", "--set", limit]).stderr(Stdio::null()));
+        wait_for_ok(TIMEOUT, || TcpStream::connect(("127.0.0.1", ports.resp)));
+        node
+    };
+    let node = start("max_memory=64MiB");
+    await_readyz(ports.http, READY);
+    assert_eq!(redis(ports.resp, "SET k v"), "+OK");
+    assert_eq!(redis(ports.resp, "CONFIG SET maxmemory 1"), "+OK");
+    assert!(redis(ports.resp, "SET other v").starts_with("-OOM"));
+    drop(node);
+
+    let _node = start("max_memory=32MiB");
+    let is_decided = |reply: &String| reply == "+OK" || reply.starts_with("-OOM");
+    let write = || Some(redis(ports.resp, "SET other v")).filter(is_decided).ok_or("no leader");
+    assert_eq!(wait_for_ok(TIMEOUT, write), "+OK");
+}
+
+#[test]
 fn a_node_that_would_lock_out_the_clients_of_a_stored_nopass_is_not_ready() {
     let (fixture, ports) = Fixture::with_listeners("");
     let start = || Guard::start(fixture.kvserver(&["--id", "0"]).stderr(Stdio::null()));
@@ -160,7 +283,9 @@ fn a_node_that_would_lock_out_the_clients_of_a_stored_nopass_is_not_ready() {
     drop(node);
 
     // The previous release does not record its password.
-    let _ = std::fs::remove_file(fixture.data().join("node-0/applied-password"));
+    for name in ["applied-password", "recorded-password"] {
+        let _ = std::fs::remove_file(fixture.data().join("node-0").join(name));
+    }
     let conf = fixture.data().join("cluster.conf");
     std::fs::write(fixture.conf(), std::fs::read_to_string(fixture.conf()).unwrap() + "password=pw\n")
         .unwrap();

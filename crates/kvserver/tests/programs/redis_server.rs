@@ -178,6 +178,20 @@ fn declared_users_are_those_of_the_last_start() {
 }
 
 #[test]
+fn a_store_opens_by_a_declared_user_and_not_by_a_missing_line() {
+    for closing in [["--requirepass", "pw"], ["--user", "default on >pw ~* +@all"]] {
+        let volume = Volume::new();
+        drop(volume.start(&closing));
+        let server = volume.start(&[]);
+        assert!(volume.ask("ping").starts_with("NOAUTH"));
+        assert_eq!(volume.ask("-a pw ping"), "PONG");
+        drop(server);
+        let _server = volume.start(&["--user", "default on nopass ~* +@all"]);
+        assert_eq!(volume.ask("ping"), "PONG");
+    }
+}
+
+#[test]
 fn redis_and_moon_load_each_others_files_and_two_truths_are_refused() {
     let volume = Volume::new();
     let Some(redis) = volume.start_redis(&[]) else { return };
