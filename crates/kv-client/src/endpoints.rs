@@ -4,7 +4,7 @@
 //! In a cluster with shards, each shard has its own leader to ask. Any node sends a request on to
 //! the right shard, so the map only saves a redirect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,6 +23,7 @@ use kv_protocol::wire::programs::ProgramAnswer;
 use kv_protocol::wire::proto::{KvClient, StatusRequest};
 use kv_protocol::wire::requests::{self, Answers, ExecuteError, Options};
 use kv_protocol::wire::shards::{self, SHARD};
+use kv_protocol::wire::ticks::ReceiverClock;
 use kv_protocol::wire::{Tagged, ask_health, programs};
 use serde::de::DeserializeOwned;
 
@@ -66,6 +67,8 @@ struct Known {
     map_asked: Option<Instant>,
     /// The members of each shard. Those of a removed one stay: it may have the outcome of a write.
     members: BTreeMap<ShardId, Vec<Target>>,
+    /// The clocks of the nodes that were asked. A write names its deadline on that of its receiver.
+    clocks: HashMap<Target, Arc<ReceiverClock>>,
 }
 
 #[derive(Debug, Default)]
@@ -254,7 +257,8 @@ impl Endpoints {
         if batch.len() > 1 {
             options.reply_bytes = SHARED_REPLY_BYTES;
         }
-        let failure = match requests::execute(&Tagged::on(self.in_trace(node), SHARD, shard), batch, options)
+        let caller = Tagged::on(self.in_trace(node), SHARD, shard);
+        let failure = match requests::execute_by(&caller, batch, options, &self.clock(node), options.deadline)
         {
             Ok(Answers { answers, leader }) => {
                 let first = &answers[0];
@@ -296,8 +300,12 @@ impl Endpoints {
     ) -> Result<Vec<ProgramAnswer>, programs::RunError> {
         let shard = self.owner(batch.first().map_or(Route::Any, |first| Route::of(first, true)));
         let node = self.choose(shard);
-        programs::run(&self.in_trace(&node), batch, deadline, FRAME_BYTES, read_mode, false)
+        programs::run(&self.in_trace(&node), batch, options(deadline, read_mode), &self.clock(&node))
             .inspect_err(|_| self.pass_over(shard, &node))
+    }
+
+    fn clock(&self, node: &Target) -> Arc<ReceiverClock> {
+        self.known.lock(|known| Arc::clone(known.clocks.entry(node.clone()).or_default()))
     }
 
     /// The way to a node for commands. They belong to the trace that the program works in, if there

@@ -130,9 +130,16 @@ impl Routed for Request {
         _: &Arc<Budget>,
         origin: Origin,
         _: Instant,
-        _: Option<&Writing<'_>>,
+        writing: Option<&Writing<'_>>,
     ) -> Result<(Vec<Answer<Request>>, u64), RunError> {
-        match requests::execute(&Tagged::on(caller.clone(), ORIGIN, Some(origin)), batch, options) {
+        let caller = Tagged::on(caller.clone(), ORIGIN, Some(origin));
+        let result = match writing {
+            Some(Writing { clock, .. }) => {
+                requests::execute_by(&caller, batch, options, clock, origin.start_by(options.deadline))
+            }
+            None => requests::execute(&caller, batch, options),
+        };
+        match result {
             Ok(answers) => Ok((answers.answers, 0)),
             Err(requests::ExecuteError::BadReply(reason)) => Err(RunError::Unknown(reason)),
             Err(requests::ExecuteError::Call(CallError::Remote(status)))

@@ -13,12 +13,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use fiber_rpc::{Channel, Target};
-use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_process::metrics::{Counter, Registry};
 use kv_protocol::command::{Error, Origin, Program, Refusal};
 use kv_protocol::slots::ShardId;
 use kv_protocol::wire::proto::ReceiptsRequest;
+use kv_protocol::wire::ticks::ReceiverClock;
 use kv_store::keyspace::receipts::ReceiptCollector;
 use raft_core::core::{NodeId, Role, Term};
 use raft_core::replica::Replica;
@@ -31,7 +31,6 @@ use super::receipts::ReplyRecovery;
 use super::scripts::ScriptRecords;
 use crate::group::{Answer, Forwarding, Group, RequestOptions};
 use crate::peers::connections::Peers;
-use crate::peers::ticks::Reading;
 use crate::peers::view::{ForwardTarget, MemberView};
 use raft_core::replica::Roster;
 
@@ -131,7 +130,7 @@ pub struct Forwarded {
     /// The highest log index that any answer to a forwarded program may reflect.
     shown_by_leader: AtomicU64,
     /// The clock of the member that this node has last forwarded a write to.
-    leader_clock: Spin<Option<Reading>>,
+    leader_clock: ReceiverClock,
     batches: Arc<Counter>,
     scripts: ScriptRecords,
 }
@@ -142,7 +141,7 @@ impl Forwarded {
             metrics.counter("kv_forwarded_total", "Batches of requests forwarded to the leader.", &[]);
         Forwarded {
             shown_by_leader: AtomicU64::new(0),
-            leader_clock: Spin::default(),
+            leader_clock: ReceiverClock::default(),
             batches,
             scripts: ScriptRecords::default(),
         }

@@ -22,10 +22,10 @@ use kv_process::runtime::spawn_for;
 use kv_protocol::command::{Error, Refusal};
 use kv_protocol::slots::{Routes, ShardId, Slots};
 use kv_protocol::wire::shards::{Description, describe};
+use kv_protocol::wire::ticks::ReceiverClock;
 
 use crate::group::Group;
 use crate::peers::connections::{DESCRIBE_TIME, Peers, target_at};
-use crate::peers::ticks::Reading;
 
 /// While a request waits for a leader, the nodes of its shard are asked at this interval.
 pub(super) const PAUSE: Duration = Duration::from_millis(10);
@@ -44,7 +44,7 @@ pub(crate) struct Remote {
     known: Spin<Known>,
     /// One fiber at a time asks.
     asking: Mutex<()>,
-    pub(crate) leader_clock: Spin<Option<Reading>>,
+    pub(crate) leader_clock: ReceiverClock,
 }
 
 #[derive(Clone, Default)]

@@ -5,28 +5,22 @@ use std::time::{Duration, Instant};
 
 use fiber_rpc::intercept::{ClientInterceptor, Intercepted};
 use fiber_rpc::{CallError, Caller, ClientStream, Request};
-use fiber_runtime::sync::Spin;
 use fiber_runtime::{time, with_deadline};
 use kv_protocol::command::stop::OVER_BUDGET;
-use kv_protocol::command::{Error, Origin, Program, Refusal};
+use kv_protocol::command::{Error, Origin, Program};
 use kv_protocol::turn;
-use kv_protocol::wire::programs::{self, ORIGIN, ProgramAnswer, RunError, START_BY, TYPED};
+use kv_protocol::wire::programs::{self, ORIGIN, ProgramAnswer, RunError, TYPED};
 use kv_protocol::wire::requests::Options;
+use kv_protocol::wire::ticks::{Reading, ReceiverClock, START_BY};
 use kv_values::budget::{Budget, Part, SMALL_BYTES, Scratch};
-
-use crate::peers::ticks::Reading;
 
 /// While the answers to a write do not come, the log is asked at this interval.
 const LOG_PERIOD: Duration = Duration::from_millis(20);
 
-/// The most times that a write is sent if the receiver refuses it as late. The last refusal is then
-/// the answer.
-const MAX_SENDS: usize = 3;
-
 /// What a node needs to forward a batch with a write.
 pub struct Writing<'a> {
     /// The newest reading of the receiver's clock.
-    pub(crate) clock: &'a Spin<Option<Reading>>,
+    pub(crate) clock: &'a ReceiverClock,
     /// Returns the answers if a log has them. An empty list means that nothing was executed.
     pub(crate) logged: &'a dyn Fn() -> Option<Vec<ProgramAnswer>>,
 }
@@ -72,30 +66,13 @@ pub(crate) fn forward<C: Caller + Clone>(
         call(&caller, programs, options, budget, give_up, writing)
     };
     let Some(Writing { clock, .. }) = writing else { return send(None).map(|it| (it.answers, it.index)) };
-    let start_by = origin.start_by(options.deadline);
-    // The rest of the time is too short for another attempt.
-    let last_send = start_by - start_by.saturating_duration_since(time::now()) / 4;
-    let mut known = clock.lock(|known| *known);
-    for _ in 0..MAX_SENDS {
-        if time::now() >= last_send {
-            break;
-        }
-        let Answered { answers, index, reading } = send(Some(known.map_or(0, |it| it.ticks_at(start_by))))?;
-        if reading.is_some() {
-            known = reading;
-            clock.lock(|known| *known = reading);
-        }
-        if !is_late(&answers) {
-            return Ok((answers, index));
-        }
-    }
-    Ok((vec![Err(Error::refused(Refusal::DeadlineExceeded))], 0))
-}
-
-/// Whether nothing was executed, because the deadline had passed.
-fn is_late(answers: &[ProgramAnswer]) -> bool {
-    matches!(answers.first(), Some(Err(Error::NotExecuted { reason: Refusal::DeadlineExceeded, .. })))
-        && answers.iter().all(|answer| matches!(answer, Err(Error::NotExecuted { .. })))
+    let mut index = 0;
+    let answers = clock.send_in_time(origin.start_by(options.deadline), |ticks| {
+        let answered = send(Some(ticks))?;
+        index = answered.index;
+        Ok::<_, RunError>((answered.answers, answered.reading))
+    })?;
+    Ok((answers, index))
 }
 
 fn call<C: Caller + Clone>(
@@ -156,8 +133,7 @@ fn call<C: Caller + Clone>(
             return Ok(Answered { answers: vec![Err(refusal)], ..Answered::default() });
         }
     }
-    let mut numbers = trailer.split(' ').map_while(|number| number.parse().ok());
-    let index = numbers.next().unwrap_or(0);
-    let reading = numbers.next().map(|ticks| Reading { ticks, at: time::now() });
+    let (index, reading) = Reading::split(&trailer);
+    let index = index.parse().unwrap_or(0);
     Ok(Answered { answers: programs::decode(answers, programs)?, index, reading })
 }

@@ -9,5 +9,4 @@ pub mod introduction;
 pub(crate) mod lag;
 pub mod owners;
 pub mod release;
-pub mod ticks;
 pub mod view;

@@ -6,6 +6,7 @@ pub mod login;
 pub mod programs;
 pub mod requests;
 pub mod shards;
+pub mod ticks;
 
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};

@@ -1,7 +1,5 @@
 //! Has a node execute programs.
 
-use std::time::Instant;
-
 use bytes::Bytes;
 use fiber_rpc::typed::TypedReceiver;
 use fiber_rpc::{CallError, Caller, Code, Status};
@@ -9,9 +7,11 @@ use fiber_runtime::time;
 
 use super::proto::{self, ExecuteRequest, ExecuteResponse, KvProgramClient};
 use super::requests::Options;
-use super::{TRANSFER, is_refusal};
+use super::ticks::{Reading, ReceiverClock, START_BY};
+use super::{TRANSFER, Tagged, is_refusal};
 use crate::command::program::{decode_answers, encode_programs};
-use crate::command::{Error, Program, ReadMode, Refusal, Reply};
+use crate::command::{Error, Program, Refusal, Reply};
+use crate::table::only_reads;
 
 /// The reply to one program.
 pub type ProgramAnswer = Result<Reply, Error>;
@@ -23,10 +23,6 @@ pub const TYPED: &str = "typed";
 /// Name of the metadata with the `Origin` of a batch. The field `leader` of the last part of the
 /// answers then has an index that they do not go beyond.
 pub const ORIGIN: &str = "origin";
-
-/// Name of the metadata with the deadline for the start of a batch, in ticks of the receiver. The
-/// index in the field `leader` is then followed by a blank and the present ticks.
-pub const START_BY: &str = "start-by";
 
 /// Why there are no answers.
 #[derive(Debug, thiserror::Error)]
@@ -71,23 +67,28 @@ impl From<CallError> for RunError {
     }
 }
 
-/// Has a node execute the first of some programs. If it must not lead, it may send them on to the
-/// leader. The replies are flat.
+/// Has the node with this `clock` execute the first of some programs. No write among them starts
+/// after the deadline. The replies are flat.
 pub fn run<C: Caller + Clone>(
     caller: &C,
     programs: &[Program],
-    deadline: Instant,
-    reply_bytes: usize,
-    read_mode: ReadMode,
-    must_lead: bool,
+    options: Options,
+    clock: &ReceiverClock,
 ) -> Result<Vec<ProgramAnswer>, RunError> {
-    let options = Options { no_forward: must_lead, read_mode, reply_bytes, deadline };
-    let mut parts = send(caller, programs, options)?;
-    let mut answers = Vec::new();
-    while let Some(part) = parts.recv()? {
-        answers.extend_from_slice(&part.answers);
+    let call = |start_by: Option<u64>| -> Result<_, RunError> {
+        let mut parts = send(&Tagged::on(caller.clone(), START_BY, start_by), programs, options)?;
+        let mut answers = Vec::new();
+        let mut reading = None;
+        while let Some(part) = parts.recv()? {
+            answers.extend_from_slice(&part.answers);
+            reading = Reading::split(&part.leader).1;
+        }
+        Ok((decode(answers, programs)?, reading))
+    };
+    if programs.iter().all(only_reads) {
+        return Ok(call(None)?.0);
     }
-    decode(answers, programs)
+    clock.send_in_time(options.deadline, |ticks| call(Some(ticks)))
 }
 
 /// Sends programs, and returns the stream of the parts of their answers.

@@ -15,8 +15,9 @@ use bytes::Bytes;
 use fiber_rpc::{CallError, Caller};
 use fiber_runtime::time;
 
-use super::TRANSFER;
 use super::proto::{self, ExecuteRequest, KvClient, KvStreamClient};
+use super::ticks::{Reading, ReceiverClock, START_BY};
+use super::{TRANSFER, Tagged};
 use crate::command::{Error, ReadMode, Request, Response, decode_answers, encode_requests};
 
 /// The answer to one request.
@@ -62,6 +63,27 @@ pub fn one_call(batch: &[Request]) -> &[Request] {
         None | Some(0) => batch,
         Some(index) => &batch[..index],
     }
+}
+
+/// Does what [`execute`] does at the node with this `clock`. No write starts after `start_by`.
+pub fn execute_by<C: Caller + Clone>(
+    caller: &C,
+    batch: &[Request],
+    options: Options,
+    clock: &ReceiverClock,
+    start_by: Instant,
+) -> Result<Answers, ExecuteError> {
+    if !batch.iter().any(|request| matches!(request, Request::Write(_))) {
+        return execute(caller, batch, options);
+    }
+    let mut leader = String::new();
+    let answers = clock.send_in_time(start_by, |ticks| -> Result<_, ExecuteError> {
+        let answered = execute(&Tagged::on(caller.clone(), START_BY, Some(ticks)), batch, options)?;
+        let (address, reading) = Reading::split(&answered.leader);
+        address.clone_into(&mut leader);
+        Ok((answered.answers, reading))
+    })?;
+    Ok(Answers { answers, leader })
 }
 
 /// Sends what [`one_call`] has chosen to a node.

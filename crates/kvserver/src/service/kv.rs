@@ -18,7 +18,6 @@ use kv_node::group::cross_slot::CrossSlotCounters;
 use kv_node::group::{Answer, Forwarding, Group, RequestOptions};
 use kv_node::peers::connections::{Peers, peer};
 use kv_node::peers::health::FailureDetector;
-use kv_node::peers::ticks::TickClock;
 use kv_node::peers::view::MemberView;
 use kv_node::shards::Shards;
 use kv_node::shards::clerks::ClerkRouter;
@@ -28,6 +27,7 @@ use kv_process::metrics::clerks::ClerkMetrics;
 use kv_protocol::command::backend::Capacity;
 use kv_protocol::command::{Error, Program, Refusal, Request};
 use kv_protocol::slots::{Ownership, ShardId};
+use kv_protocol::wire::ticks::TickClock;
 use kv_store::redis::Route;
 
 /// Serves the services of `kv.proto` for a node.

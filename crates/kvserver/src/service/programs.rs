@@ -5,11 +5,10 @@ use fiber_rpc::{CallContext, Dispatch, Status};
 use kv_node::group::RequestOptions;
 use kv_protocol::command::program::{decode_programs, encode_answers};
 use kv_protocol::command::reply::Types;
-use kv_protocol::command::{Error, Origin, Refusal, Reply};
+use kv_protocol::command::{Origin, Reply};
 use kv_protocol::table::receive_programs;
-use kv_protocol::wire::programs::{START_BY, TYPED};
+use kv_protocol::wire::programs::TYPED;
 use kv_protocol::wire::proto::{ExecuteRequest, ExecuteResponse};
-use kv_protocol::wire::tag;
 use kv_store::redis;
 use kv_values::budget::Part;
 
@@ -60,22 +59,18 @@ impl proto::KvProgram for KvService {
             // client.
             programs.iter().for_each(|program| gate::audit_flushes(cx, program.calls()));
         }
-        let clock = &self.tick_clock;
-        let start_by: Option<u64> = tag(cx, START_BY);
-        let deadline = start_by.and_then(|ticks| clock.future(ticks));
-        let options = RequestOptions {
-            origin: Origin { deadline, ..origin.unwrap_or_default() },
-            ..options(&self.config.settings, cx, &request)
-        };
-        let mut answers =
-            self.traced(&request, programs.iter().map(redis::name_of_program), || match origin {
-                Some(_) if start_by.is_some() && deadline.is_none() => {
-                    tracing::debug!("a forwarded write may be late, and is refused");
-                    vec![Err(Error::refused(Refusal::DeadlineExceeded))]
+        let mut answers = self.traced(&request, programs.iter().map(redis::name_of_program), || {
+            self.if_in_time(cx, |deadline| {
+                let options = RequestOptions {
+                    origin: Origin { deadline, ..origin.unwrap_or_default() },
+                    ..options(&self.config.settings, cx, &request)
+                };
+                match origin {
+                    Some(_) => self.execute_programs(&programs, options),
+                    None => self.route_programs(&programs, options),
                 }
-                Some(_) => self.execute_programs(&programs, options),
-                None => self.route_programs(&programs, options),
-            });
+            })
+        });
         let types = if cx.metadata().get(TYPED).is_some() { Types::All } else { Types::Flat };
         let mut encoded = encode_answers(&answers, types);
         answers.iter_mut().flatten().for_each(Reply::release);
@@ -83,9 +78,9 @@ impl proto::KvProgram for KvService {
         let _reply = account.charge(Part::Replies).of(encoded.len());
         while !encoded.is_empty() {
             let part = encoded.split_to(encoded.len().min(PART_BYTES));
-            let trailer = origin.filter(|_| encoded.is_empty()).map(|_| match start_by {
-                Some(_) => format!("{} {}", self.forwarder.newest_shown(), clock.now()),
-                None => self.forwarder.newest_shown().to_string(),
+            let trailer = encoded.is_empty().then(|| {
+                let index = origin.map(|_| self.forwarder.newest_shown().to_string());
+                self.with_ticks(cx, index.unwrap_or_default())
             });
             replies.send(&ExecuteResponse { answers: part, leader: trailer.unwrap_or_default() })?;
         }

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Dispatch, Status};
@@ -13,7 +13,7 @@ use kv_node::group::{Forwarding, RequestOptions};
 use kv_node::traces::{Traces, names};
 use kv_protocol::command::backend::answer_bytes;
 use kv_protocol::command::{
-    Command, Error, Origin, ReadMode, Request, Response, Write, decode_requests, encode_answers,
+    Command, Error, Origin, ReadMode, Refusal, Request, Response, Write, decode_requests, encode_answers,
     encode_answers_in_parts,
 };
 use kv_protocol::slots::FIRST_SHARD;
@@ -21,6 +21,7 @@ use kv_protocol::wire::proto::{ExecuteRequest, ExecuteResponse};
 use kv_protocol::wire::requests::Answer;
 use kv_protocol::wire::shards::SHARD;
 use kv_protocol::wire::tag;
+use kv_protocol::wire::ticks::START_BY;
 use kv_values::budget::Part;
 
 use super::gate::origin;
@@ -65,13 +66,35 @@ impl KvService {
     /// Executes the first requests of a batch: those of another node in this shard, and those of a
     /// clerk wherever they belong.
     fn execute_some(&self, cx: &CallContext, batch: &[Request], options: RequestOptions) -> Vec<Answer> {
-        match origin(cx) {
-            Some(Origin { shard, .. }) => {
-                let origin = Origin { shard, ..Origin::default() };
-                self.execute_for_node(batch, RequestOptions { origin, ..options })
+        self.if_in_time(cx, |deadline| {
+            let shard = origin(cx).map(|origin| origin.shard);
+            let origin = Origin { shard: shard.unwrap_or(0), deadline, ..Origin::default() };
+            let options = RequestOptions { origin, ..options };
+            match shard {
+                Some(_) => self.execute_for_node(batch, options),
+                None => self.route_counted(batch, tag(cx, SHARD).unwrap_or(FIRST_SHARD), options),
             }
-            None => self.route_counted(batch, tag(cx, SHARD).unwrap_or(FIRST_SHARD), options),
-        }
+        })
+    }
+
+    /// Calls `execute` with the deadline for the start of a call's writes, if the call names one.
+    /// Refuses the call if that deadline has passed.
+    pub(super) fn if_in_time<T>(
+        &self,
+        cx: &CallContext,
+        execute: impl FnOnce(Option<Instant>) -> Vec<Result<T, Error>>,
+    ) -> Vec<Result<T, Error>> {
+        let Some(ticks) = tag(cx, START_BY) else { return execute(None) };
+        let Some(deadline) = self.tick_clock.future(ticks) else {
+            tracing::debug!("a write may be late, and is refused");
+            return vec![Err(Error::refused(Refusal::DeadlineExceeded))];
+        };
+        execute(Some(deadline))
+    }
+
+    /// Completes the field `leader` with this node's ticks, if the call names a deadline in them.
+    pub(super) fn with_ticks(&self, cx: &CallContext, text: String) -> String {
+        if cx.metadata().get(START_BY).is_some() { format!("{text} {}", self.tick_clock.now()) } else { text }
     }
 }
 
@@ -123,7 +146,8 @@ impl proto::Kv for KvService {
             cut(&mut answers, room);
             answers
         });
-        Ok(ExecuteResponse { answers: encode_answers(&answers), leader: self.leader_text(tag(cx, SHARD)) })
+        let leader = self.with_ticks(cx, self.leader_text(tag(cx, SHARD)));
+        Ok(ExecuteResponse { answers: encode_answers(&answers), leader })
     }
 
     fn status(
@@ -154,7 +178,8 @@ impl proto::KvStream for KvService {
         let _reply = account.charge(Part::Replies).of(answers.iter().map(answer_bytes).sum());
         let part_bytes = PART_BYTES.min(self.config.settings.reply_bytes() / 2);
         encode_answers_in_parts(&answers, part_bytes, |part| {
-            replies.send(&ExecuteResponse { answers: part, leader: self.leader_text(tag(cx, SHARD)) })
+            let leader = self.with_ticks(cx, self.leader_text(tag(cx, SHARD)));
+            replies.send(&ExecuteResponse { answers: part, leader })
         })
     }
 }

@@ -40,7 +40,7 @@ const RARE_PATHS: &[&str] = &[
     "the rest of a pipeline is refused",
     "a forwarded write is answered from the log",
     "a script is sent once more",
-    "a forwarded write may be late, and is refused",
+    "a write may be late, and is refused",
     "a consumer leaves",
     "a kept reply is returned again",
     "a call has several requests",

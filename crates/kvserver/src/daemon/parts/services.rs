@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kv_listeners::api::NodeApi;
 use kv_node::changes::{ChangeFeed, ChangeSource};
-use kv_node::peers::ticks::TickClock;
+use kv_protocol::wire::ticks::TickClock;
 
 use super::base::Base;
 use super::owners::Owners;
