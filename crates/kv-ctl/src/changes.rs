@@ -58,6 +58,10 @@ pub(crate) struct Changes {
     /// Print only what has happened to which key, without the commands that repeat it
     #[arg(long)]
     keys_only: bool,
+    /// Leave out the consumer groups of streams, which cannot be copied. Without this flag, the
+    /// command fails at the first group
+    #[arg(long, conflicts_with = "keys_only")]
+    no_groups: bool,
     /// End when all changes so far are printed
     #[arg(long)]
     until_current: bool,
@@ -115,6 +119,7 @@ impl Changes {
         words.extend(self.pattern.iter().flat_map(|it| [b"MATCH".to_vec(), it.as_encoded_bytes().to_vec()]));
         words.extend(database.iter().flat_map(|it| [b"DB".to_vec(), it.to_string().into_bytes()]));
         words.extend((!self.keys_only).then(|| b"VALUES".to_vec()));
+        words.extend(self.no_groups.then(|| b"NOGROUPS".to_vec()));
         words
     }
 

@@ -13,6 +13,7 @@ use kv_protocol::slots::ShardId;
 use kv_protocol::turn;
 use kv_store::acl::Sight;
 use kv_store::redis::{NO_SUCH_DATABASE, parse_integer};
+use kv_values::feed::commands::GROUP_MARK;
 use kv_values::feed::{Happening, KeyChange, Listing, Selection};
 
 use super::cursor::Cursor;
@@ -30,6 +31,9 @@ const REPORT_TIME: Duration = Duration::from_secs(60);
 
 const BAD_CURSOR: &str = "BADCURSOR this is no cursor. CHANGES $ returns that of now";
 
+const HAS_GROUPS: &str = "ERR a stream has consumer groups, which CHANGES cannot copy. \
+    To go on without them, add NOGROUPS, or --no-groups for kvctl";
+
 /// See the module's documentation.
 pub struct Reading<'a> {
     feed: &'a ChangeFeed,
@@ -40,6 +44,8 @@ pub struct Reading<'a> {
     pub block: Option<Duration>,
     /// `LAG`
     pub shows_lag: bool,
+    /// `NOGROUPS`: the reader accepts streams without their consumer groups.
+    omits_groups: bool,
     /// It passes no change that `changes` lacks, even if the fiber is cancelled.
     pub cursor: Cursor,
     pub changes: Listing,
@@ -68,6 +74,7 @@ impl<'a> Reading<'a> {
             selection: Selection::default(),
             block: None,
             shows_lag: false,
+            omits_groups: false,
             cursor: Cursor::new(Vec::new()),
             changes: Listing::default(),
             behind: BTreeSet::new(),
@@ -114,7 +121,7 @@ impl<'a> Reading<'a> {
         while let Some(option) = words.next() {
             let mut value = || words.next().ok_or("ERR syntax error");
             let integer = |word| parse_integer(word).ok_or("ERR value is not an integer or out of range");
-            match &option[..option.len().min(8)].to_ascii_lowercase()[..] {
+            match &option[..option.len().min(16)].to_ascii_lowercase()[..] {
                 b"count" => self.count = usize::try_from(integer(value()?)?).unwrap_or(0),
                 b"match" => self.selection.pattern = Some(value()?).filter(|pattern| *pattern != b"*"),
                 b"block" => {
@@ -126,6 +133,7 @@ impl<'a> Reading<'a> {
                     self.selection.database = Some(database.ok_or(NO_SUCH_DATABASE)?);
                 }
                 b"values" => self.selection.values = true,
+                b"nogroups" => self.omits_groups = true,
                 b"lag" => self.shows_lag = true,
                 _ => return Err("ERR syntax error"),
             }
@@ -171,7 +179,7 @@ impl<'a> Reading<'a> {
         let Step { changes, cursor, behind } =
             self.feed.step(before, self.selection, self.count, haste, deadline)?;
         let count = changes.len();
-        self.changes = visible(changes, self.selection, sight)?;
+        self.changes = visible(changes, self.selection, self.omits_groups, sight)?;
         self.cursor = cursor;
         self.behind = behind;
         Ok(count - self.changes.len())
@@ -183,7 +191,7 @@ impl<'a> Reading<'a> {
     /// The user cannot follow these changes.
     pub fn restrict(&mut self, sight: &Sight<'_>) -> Result<(), FeedError> {
         check_sight(sight)?;
-        self.changes = visible(std::mem::take(&mut self.changes), self.selection, sight)?;
+        self.changes = visible(std::mem::take(&mut self.changes), self.selection, self.omits_groups, sight)?;
         Ok(())
     }
 
@@ -207,7 +215,13 @@ fn check_sight(sight: &Sight<'_>) -> Result<(), FeedError> {
 }
 
 /// Returns the changes that a user may see, and with them only the values that it may read.
-fn visible(changes: Listing, selection: Selection<'_>, sight: &Sight<'_>) -> Result<Listing, FeedError> {
+fn visible(
+    changes: Listing,
+    selection: Selection<'_>,
+    omits_groups: bool,
+    sight: &Sight<'_>,
+) -> Result<Listing, FeedError> {
+    let mut has_marks = false;
     let mut matcher = Matcher::default();
     // A node of 0.6.0 lists all databases.
     let keeps_all = sight.shows_all_values() && selection.database.is_none();
@@ -223,6 +237,7 @@ fn visible(changes: Listing, selection: Selection<'_>, sight: &Sight<'_>) -> Res
                 };
         let mut selected = database;
         let mut may_read = true;
+        let mut is_marked = false;
         for words in resp::commands(change.commands.unwrap_or_default()) {
             let number = |word| parse_integer(word).unwrap_or(0) as u8;
             let can_follow = match words[..] {
@@ -240,6 +255,7 @@ fn visible(changes: Listing, selection: Selection<'_>, sight: &Sight<'_>) -> Res
                 }
                 _ => {
                     may_read &= keeps_all || sight.shows_value(database, key, words[0]);
+                    is_marked |= is_group_mark(&words);
                     true
                 }
             };
@@ -250,9 +266,31 @@ fn visible(changes: Listing, selection: Selection<'_>, sight: &Sight<'_>) -> Res
                 ));
             }
         }
+        if is_marked && may_read && !omits_groups {
+            return Err(HAS_GROUPS.into());
+        }
+        has_marks |= is_marked;
         if is_shown && !keeps_all {
             visible.push(KeyChange { commands: change.commands.filter(|_| may_read), ..change });
         }
     }
-    Ok(if keeps_all { changes } else { visible })
+    let visible = if keeps_all { changes } else { visible };
+    Ok(if has_marks { without_group_marks(&visible) } else { visible })
+}
+
+fn is_group_mark(words: &[&[u8]]) -> bool {
+    matches!(words, [b"XDEL", _, GROUP_MARK])
+}
+
+fn without_group_marks(changes: &Listing) -> Listing {
+    let mut rest = Listing::default();
+    let mut kept = Vec::new();
+    for change in turn::paced(changes.iter()) {
+        kept.clear();
+        for words in resp::commands(change.commands.unwrap_or_default()).filter(|it| !is_group_mark(it)) {
+            resp::put(&mut kept, &words[..]);
+        }
+        rest.push(KeyChange { commands: change.commands.map(|_| &kept[..]), ..change });
+    }
+    rest
 }

@@ -78,7 +78,7 @@ pub(super) fn rows() -> Vec<Spec> {
         local("slowlog|len", Local::Slowlog(Slowlog::Len)).flags(ADMIN | ALWAYS).doc("Counts the slow commands."),
         local("slowlog|reset", Local::Slowlog(Slowlog::Reset)).flags(ADMIN | ALWAYS).doc("Empties the slow log."),
 
-        local("changes cursor [COUNT count] [BLOCK milliseconds] [MATCH pattern] [DB index] [VALUES] [LAG]", Local::Changes).flags(NOSCRIPT)
+        local("changes cursor [COUNT count] [BLOCK milliseconds] [MATCH pattern] [DB index] [VALUES] [NOGROUPS] [LAG]", Local::Changes).flags(NOSCRIPT)
             .categories("keyspace read blocking")
             .doc("Returns the next cursor, and the changes of keys after `cursor` in all databases that the user may list, and all shards. `$` begins now, `-` at the oldest change, `@MILLISECONDS` at a time, and `*` with a copy of all keys."),
 

@@ -13,6 +13,10 @@ use kv_protocol::slots::Slots;
 /// Stands for commands that the log does not have. No client gets it.
 pub const UNKNOWN: &[u8] = b"*1\r\n$7\r\nUNKNOWN\r\n";
 
+/// `XDEL` with this ID marks a consumer group, which no command copies. No entry has this ID, so the
+/// command changes nothing. The node of the reader removes it, or refuses the call.
+pub const GROUP_MARK: &[u8] = b"0-0";
+
 /// A command takes no further element from this number of words on.
 const MAX_WORDS: usize = 1024;
 
@@ -159,6 +163,8 @@ impl Commands {
                     self.put(&[b"XGROUP", b"CREATE", key, b"", b"0", b"MKSTREAM"]);
                     self.put(&[b"XGROUP", b"DESTROY", key, b""]);
                     self.put(&[b"XSETID", key, &text(facts.last)]);
+                } else if let Some(Subject::Group(_)) = Subject::of(field) {
+                    self.put(&[b"XDEL", key, GROUP_MARK]);
                 }
             }
             Kind::Pieces => self.extend(UNKNOWN),
@@ -173,10 +179,15 @@ impl Commands {
         // The commands for the entries of a stream also update its facts.
         let mut has_entries = length.is_some();
         let (mut facts, mut added) = (None, None);
+        let mut has_groups = false;
         for edit in Edit::joined(edits) {
             if let (Kind::Stream, Edit::Put { field, .. } | Edit::Delete { field }) = (kind, &edit)
-                && let Some(Subject::Entry(id)) = Subject::of(field)
+                && let Some(subject) = Subject::of(field)
             {
+                let Subject::Entry(id) = subject else {
+                    has_groups = true;
+                    continue;
+                };
                 has_entries = true;
                 added = added.max(matches!(edit, Edit::Put { .. }).then_some(id));
             }
@@ -206,6 +217,9 @@ impl Commands {
         let is_ahead = |facts| Facts::of(facts).zip(added).is_some_and(|(facts, id)| facts.last > id);
         if let Some(facts) = facts.filter(|facts| !has_entries || is_ahead(*facts)) {
             self.record(key, kind, facts, time);
+        }
+        if has_groups {
+            self.put(&[b"XDEL", key, GROUP_MARK]);
         }
     }
 
