@@ -36,6 +36,14 @@ pub enum Parsed {
 }
 
 impl Float {
+    pub const ZERO: Float = Float { is_negative: false, mantissa: 0, exponent: 0 };
+
+    /// The largest number of 80 bits. The exponent of this type has room for larger ones.
+    pub const MAX: Float = Float { is_negative: false, mantissa: u64::MAX, exponent: 16320 };
+
+    /// Stands for infinity: the sum with any number of 80 bits [overflows](Float::overflows).
+    pub const BEYOND_MAX: Float = Float { exponent: 2 * Float::MAX.exponent, ..Float::MAX };
+
     /// Reads a number in decimal notation.
     pub fn parse(text: &[u8]) -> Option<Parsed> {
         let text = std::str::from_utf8(text).ok().filter(|text| text.len() <= MAX_TEXT)?;
@@ -121,6 +129,24 @@ impl Float {
         }
         let is_negative = if one >= other { large.is_negative } else { small.is_negative };
         Float::rounded(is_negative, one.abs_diff(other), exponent)
+    }
+
+    pub fn is_less(self, other: Float) -> bool {
+        let difference = self.add(-other);
+        difference.is_negative && difference.mantissa != 0
+    }
+
+    /// Whether the number would be infinite with 80 bits.
+    pub fn overflows(self) -> bool {
+        self.exponent > Float::MAX.exponent
+    }
+}
+
+impl std::ops::Neg for Float {
+    type Output = Float;
+
+    fn neg(self) -> Float {
+        Float { is_negative: !self.is_negative, ..self }
     }
 }
 
