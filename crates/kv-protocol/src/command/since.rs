@@ -25,7 +25,7 @@ pub const OLDEST_VERSION: u16 = 10;
 const OLDEST_RELEASE: &str = "0.6.0";
 
 /// The Redis whose commands and replies the server follows. Clients look for features by it.
-pub const COMPATIBLE_REDIS: &str = "7.4.0";
+pub const COMPATIBLE_REDIS: &str = "8.8.0";
 
 /// The first version that reads users with the rules `db=` and `resetdbs`.
 pub const DATABASE_RULES_SINCE: u16 = 11;
@@ -35,6 +35,12 @@ pub const SHARED_CHECKSUM_SINCE: u16 = 11;
 
 /// The first version that reads detailed entries, and serves `CHANGES` from the log.
 pub const DETAILS_SINCE: u16 = 11;
+
+/// The first version that executes `INCREX`.
+pub const INCREX_SINCE: u16 = 12;
+
+/// The first version whose nodes keep the source of an element that a blocking command has taken.
+pub const POP_SOURCE_SINCE: u16 = 12;
 
 /// The version of the application that all members understand. A stored list may record a version
 /// below [`OLDEST_VERSION`], or none. Such a member takes part only after its upgrade.

@@ -13,8 +13,11 @@
 //! With this table, `WATCH` remains a read and costs `SET` nothing. The table takes 8 MiB, and a
 //! `WATCH` that is older than its contents fails.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
+use kv_protocol::command::program::DATABASES;
 use kv_values::tunable::Tunable;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -54,11 +57,24 @@ pub(crate) struct Departed {
     chunks: Spin<Vec<Chunk>>,
     /// The removals that have no records: those before the snapshot, and flushes of many keys.
     pub(crate) unrecorded: Removals,
+    /// The last flush of each database since the snapshot, even if it has found no key.
+    flushes: [AtomicU64; DATABASES as usize],
 }
 
 impl Departed {
     pub(crate) fn new() -> Departed {
-        Departed { chunks: Spin::default(), unrecorded: Removals::new() }
+        Departed { chunks: Spin::default(), unrecorded: Removals::new(), flushes: Default::default() }
+    }
+
+    /// Notes that entry `index` flushes a database.
+    pub(crate) fn note_flush(&self, database: u8, index: u64) {
+        // Relaxed: the entry is published afterwards.
+        self.flushes[usize::from(database)].store(index, Relaxed);
+    }
+
+    /// Returns the last entry that is known to have flushed a database, or 0.
+    pub(crate) fn last_flush(&self, database: u8) -> u64 {
+        self.flushes[usize::from(database)].load(Relaxed).max(self.unrecorded.last_of_all(database))
     }
 
     /// Loads the bucket of a key that is about to be removed into the cache.

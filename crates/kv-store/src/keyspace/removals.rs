@@ -51,6 +51,11 @@ impl Removals {
         load(cell_of(database, key)).max(load(KEY_CELLS + usize::from(database))).min(at)
     }
 
+    /// The last entry that has removed all keys of a database.
+    pub(crate) fn last_of_all(&self, database: u8) -> u64 {
+        self.cells[KEY_CELLS + usize::from(database)].load(Relaxed)
+    }
+
     /// The share of the table in the state hash. 0 if nothing was removed.
     pub(crate) fn hash(&self) -> u64 {
         self.hash.load(Relaxed)

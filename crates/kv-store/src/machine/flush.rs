@@ -22,6 +22,7 @@ impl KvMachine {
             self.apply_events.push((index, ApplyEvent::Flushed));
         }
         self.has_changed_users = true;
+        self.contents.departed.note_flush(database, index);
         let totals = &mut self.databases[usize::from(database)];
         if totals.counts.keys == 0 {
             return;

@@ -76,13 +76,15 @@ pub fn presence(name: &'static str, arguments: impl IntoIterator<Item = Bytes>) 
     Call { database: 0, words: [PRESENCE.into(), name.into()].into_iter().chain(arguments).collect() }
 }
 
-/// The form that the reply to a blocked client has in the log.
-pub fn encode_reply(reply: &Reply) -> Bytes {
-    encode_replies_with(std::slice::from_ref(reply), Types::All)
+/// The form that the reply to a blocked client has in the log. The reply is the last of the
+/// `parts`. Before it stands the [source](super::give_back::Source) of its elements, if it has one.
+pub fn encode_reply(parts: &[Reply]) -> Bytes {
+    encode_replies_with(parts, Types::All)
 }
 
-pub fn decode_reply(bytes: Bytes) -> Option<Reply> {
-    decode_replies_with(bytes, Types::All).ok()?.pop()
+/// Returns the parts of [`encode_reply`]. There is at least one.
+pub fn decode_reply(bytes: Bytes) -> Option<Vec<Reply>> {
+    decode_replies_with(bytes, Types::All).ok().filter(|parts| !parts.is_empty())
 }
 
 /// Reads a timeout in seconds. Zero is for ever.

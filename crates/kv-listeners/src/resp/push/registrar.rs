@@ -11,6 +11,7 @@ use fiber_runtime::{FiberBuilder, time};
 use kv_process::background::Job;
 use kv_process::runtime::stop::Stop;
 use kv_process::runtime::{at_once, spawn_for};
+use kv_protocol::command::since::APPLICATION_VERSION;
 use kv_protocol::command::{Call, Error, Program, Refusal, Reply};
 use kv_protocol::slots::ShardId;
 use kv_store::redis::blocking::presence;
@@ -194,7 +195,10 @@ impl Registrar {
         let node = if registration.shard.is_some() { u64::MAX } else { self.node.id().0 };
         let reply = self.ask_idempotent(
             registration,
-            presence("open", [node, former, self.node.store().receipts.base()].map(number)),
+            presence(
+                "open",
+                [node, former, self.node.store().receipts.base(), APPLICATION_VERSION.into()].map(number),
+            ),
             deadline,
         )?;
         let [id, index, _] = numbers(&reply)[..] else { return Err(unexpected(&reply)) };

@@ -86,8 +86,8 @@ pub(in crate::resp) struct BlockingRequest {
     pub(in crate::resp) period: Option<Duration>,
     /// A request was not refused, so the client waits for its outcome beyond the timeout.
     is_accepted: bool,
-    /// A reply that has taken something, until the client has it.
-    pub(in crate::resp) taken: Option<Reply>,
+    /// The [parts](encode_reply) of a reply that has taken something, until the client has it.
+    pub(in crate::resp) taken: Option<Vec<Reply>>,
 }
 
 impl State {
@@ -214,8 +214,8 @@ impl BlockingRequest {
     }
 
     /// Gives back what it has taken, in the shard that has its slot by now.
-    pub(in crate::resp) fn give_back(&mut self, reply: &Reply) -> Answer {
-        self.purpose = Purpose::GiveBack(encode_reply(reply));
+    pub(in crate::resp) fn give_back(&mut self, parts: &[Reply]) -> Answer {
+        self.purpose = Purpose::GiveBack(encode_reply(parts));
         self.port = Port::Plain;
         self.turn_to(self.registration.shard);
         loop {
@@ -270,21 +270,23 @@ impl BlockingRequest {
             State::Free => return None,
             State::Blocked(..) => {}
         }
-        if let Some(reply) = decode_reply(event) {
-            return Some(self.finish(reply));
+        if let Some(parts) = decode_reply(event) {
+            return Some(self.finish(parts));
         }
         self.must_ask = true;
         None
     }
 
-    fn finish(&mut self, reply: Reply) -> Reply {
+    fn finish(&mut self, mut parts: Vec<Reply>) -> Reply {
+        let reply = parts.pop().expect("the last part is the reply");
         assert!(self.taken.is_none(), "ticket {} is served twice", self.number);
         self.state = State::Free;
         self.set_since(None);
         if self.writes {
             self.registration.confirm(self.number);
             if !matches!(reply, Reply::Error(_)) {
-                self.taken = Some(reply.clone());
+                parts.push(reply.clone());
+                self.taken = Some(parts);
             }
         }
         reply
@@ -366,8 +368,10 @@ impl BlockingRequest {
                 return refused.map(Some);
             }
         };
+        if matches!(parts.len(), 1 | 2) {
+            return Ok(Some(self.finish(parts)));
+        }
         match (parts.pop(), parts.pop(), parts.pop()) {
-            (Some(reply), None, None) => Ok(Some(self.finish(reply))),
             (Some(Reply::Array(words)), Some(Reply::Integer(since)), Some(Reply::Integer(index))) => {
                 if !words.is_empty() {
                     let word = |word| if let Reply::Bulk(word) = word { Some(word) } else { None };
@@ -390,7 +394,7 @@ impl BlockingRequest {
         self.must_ask = false;
         let call = blocking::presence("cancel", number_words([grant.id, self.number]));
         match self.registrar.ask_under(&self.registration, grant, call, deadline) {
-            Ok(Reply::Array(mut kept)) => return Ok(kept.pop().map(|reply| self.finish(reply))),
+            Ok(Reply::Array(kept)) if !kept.is_empty() => return Ok(Some(self.finish(kept))),
             Ok(Reply::Integer(_)) => self.state = State::Free,
             Err(error @ Error::NotExecuted { .. }) => return Err(error),
             _ => self.registration.end(Some(grant)),

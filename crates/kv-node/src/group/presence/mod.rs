@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!   node                                        leader
-//!   PRESENCE OPEN node former-id base      ──►  ends the former registration ──► new id, index
+//!   PRESENCE OPEN node former base version ──►  ends the former registration ──► new id, index
 //!   AWAIT id req-id since BLPOP ...        ──►  the reply, or "blocked"
 //!        ◄── log: "ask again" (an offer)   ──   after a push; the element stays in its list
 //!   AWAIT ... (the claim)                  ──►  takes the element, and keeps the reply
@@ -41,6 +41,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::events::Topic;
+use kv_protocol::command::since::POP_SOURCE_SINCE;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
 use kv_protocol::command::{Call, Reply};
@@ -48,7 +49,8 @@ use kv_protocol::turn;
 use kv_store::keyspace::WriteBatch;
 use kv_store::keyspace::reserved::{RESERVED_DATABASE, reply_key};
 use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, PRESENCE, decode_reply, encode_reply};
-use kv_store::redis::{self, Words, give_back};
+use kv_store::redis::give_back::{self, Source};
+use kv_store::redis::{self, Words};
 use raft_core::core::NodeId;
 
 use lookahead::Lookahead;
@@ -108,9 +110,16 @@ impl BlockedClients {
         }
         self.registrations.renew(registration);
         if !is_presence {
-            write_batch.within(call.database, |write_batch| {
+            let mut answer = write_batch.within(call.database, |write_batch| {
                 self.execute_once(write_batch, registration, call, words)
-            })
+            })?;
+            if let Reply::Array(parts) = &mut answer
+                && parts.len() == 2
+                && !self.registrations.keeps_sources(registration)
+            {
+                parts.remove(0);
+            }
+            Ok(answer)
         } else if words.is(1, "cancel") {
             let request_id = number(words, 3)?;
             let was_blocked = self.queues.remove(request_id).is_some();
@@ -138,7 +147,8 @@ impl BlockedClients {
             subscriber_counts.unsettle();
         }
         self.end_registration(write_batch, former);
-        let registration = self.registrations.open(node, base);
+        let keeps_sources = words.len() > 5 && number(words, 5)? >= POP_SOURCE_SINCE.into();
+        let registration = self.registrations.open(node, base, keeps_sources);
         Ok(Reply::Array([registration, write_batch.seen_revision(), 1].map(integer).into()))
     }
 
@@ -173,13 +183,16 @@ impl BlockedClients {
             let command = (words.tail(4), &call.words[4..]);
             return self.begin(write_batch, registration, request_id, number(words, 3)?, command);
         }
-        let undelivered = decode_reply(Bytes::copy_from_slice(words.get(3))).ok_or(redis::SYNTAX)?;
-        let reply = give_back::execute(write_batch, words.tail(4), &undelivered);
-        Ok(answer(write_batch, request_id, reply))
+        let parts = decode_reply(Bytes::copy_from_slice(words.get(3))).ok_or(redis::SYNTAX)?;
+        let (undelivered, before) = parts.split_last().ok_or(redis::SYNTAX)?;
+        let source = before.first().and_then(Source::from_reply);
+        let reply = give_back::execute(write_batch, words.tail(4), undelivered, source);
+        Ok(answer(write_batch, request_id, vec![reply]))
     }
 
-    /// Returns `[reply]`, or `[index, since, words]` if the client is blocked. The node sends
-    /// these words from then on. The leader's own node gets none if it can keep its own.
+    /// Returns `[reply]` or `[source, reply]`, or `[index, since, words]` if the client is blocked.
+    /// The node sends these words from then on. The leader's own node gets none if it can keep its
+    /// own.
     fn begin(
         &mut self,
         write_batch: &mut WriteBatch<'_>,
@@ -213,15 +226,15 @@ impl BlockedClients {
                     && self.queues.has_offered_all(write_batch, &queues_of(sent));
                 match attempt(write_batch, database, words) {
                     None => {}
-                    Some(reply) if must_queue && has_succeeded(write_batch, &reply) => write_batch.undo(),
-                    Some(reply) => {
+                    Some(parts) if must_queue && has_succeeded(write_batch, &parts) => write_batch.undo(),
+                    Some(parts) => {
                         tracing::debug!(
                             target: "kvserver::group::presence",
                             request_id,
                             takes = write_batch.effect_bytes() > 0,
                             "a blocking command is answered without waiting"
                         );
-                        return Ok(answer(write_batch, request_id, reply));
+                        return Ok(answer(write_batch, request_id, parts));
                     }
                 }
                 State::Asleep
@@ -284,17 +297,17 @@ fn count_subscribers(write_batch: &mut WriteBatch<'_>, registration: u64, words:
     Ok(integer(write_batch.seen_revision()))
 }
 
-/// Returns `[reply]`, and logs the reply if its command has changed something.
-fn answer(write_batch: &mut WriteBatch<'_>, request_id: u64, reply: Reply) -> Reply {
+/// Returns the [parts](encode_reply) of a reply, and logs them if its command has changed something.
+fn answer(write_batch: &mut WriteBatch<'_>, request_id: u64, parts: Vec<Reply>) -> Reply {
     if write_batch.effect_bytes() > 0 {
-        log_reply(write_batch, request_id, &reply);
+        log_reply(write_batch, request_id, &parts);
     }
-    Reply::Array(vec![reply])
+    Reply::Array(parts)
 }
 
 /// Adds the reply to the entry that has the effects of its command.
-fn log_reply(write_batch: &mut WriteBatch<'_>, request_id: u64, reply: &Reply) {
-    let reply = encode_reply(reply);
+fn log_reply(write_batch: &mut WriteBatch<'_>, request_id: u64, parts: &[Reply]) {
+    let reply = encode_reply(parts);
     if reply.len() > MAX_VALUE_BYTES {
         write_batch.stop(Stop::Effects);
     } else {
@@ -303,24 +316,26 @@ fn log_reply(write_batch: &mut WriteBatch<'_>, request_id: u64, reply: &Reply) {
     }
 }
 
-/// Returns `[reply]` if the state has a reply for the request ID.
+/// Returns the parts of the reply that the state has for the request ID.
 fn kept_answer(write_batch: &WriteBatch<'_>, request_id: u64) -> Option<Reply> {
     let kept = write_batch.get_from(RESERVED_DATABASE, &reply_key(request_id))?;
-    Some(Reply::Array(vec![decode_reply(kept.value.into_string()?)?]))
+    Some(Reply::Array(decode_reply(kept.value.into_string()?)?))
 }
 
-/// Executes a blocking command. `None` if it finds nothing.
-fn attempt(write_batch: &mut WriteBatch<'_>, database: u8, words: &[&[u8]]) -> Option<Reply> {
+/// Executes a blocking command, and returns the [parts](encode_reply) of its reply. `None` if it
+/// finds nothing.
+fn attempt(write_batch: &mut WriteBatch<'_>, database: u8, words: &[&[u8]]) -> Option<Vec<Reply>> {
+    let source = write_batch.within(database, |write_batch| Source::of(write_batch, words));
     let reply = write_batch.within(database, |write_batch| redis::execute(write_batch, words));
     if matches!(reply, Reply::Null | Reply::NullArray) && write_batch.stopped().is_none() {
         tracing::debug!(target: "kvserver::group::presence", "a blocking command finds nothing");
         return None;
     }
-    Some(reply)
+    Some(source.map(Source::to_reply).into_iter().chain([reply]).collect())
 }
 
-fn has_succeeded(write_batch: &WriteBatch<'_>, reply: &Reply) -> bool {
-    write_batch.stopped().is_none() && !matches!(reply, Reply::Error(_))
+fn has_succeeded(write_batch: &WriteBatch<'_>, parts: &[Reply]) -> bool {
+    write_batch.stopped().is_none() && !matches!(parts, [.., Reply::Error(_)])
 }
 
 fn number(words: Words<'_>, index: usize) -> redis::Result<u64> {

@@ -44,6 +44,8 @@ struct Registration {
     node: NodeId,
     /// See [`Receipts::base`].
     base: u64,
+    /// Its node takes answers that have the source of their elements.
+    keeps_sources: bool,
     /// The tick of its last request.
     renewed: u64,
     /// It has missed an offer, and sent nothing since.
@@ -73,11 +75,18 @@ impl Registrations {
         self.all.get_mut(&id).unwrap_or_else(|| panic!("lease {id} has ended"))
     }
 
-    pub(super) fn open(&mut self, node: NodeId, base: u64) -> u64 {
+    pub(super) fn open(&mut self, node: NodeId, base: u64, keeps_sources: bool) -> u64 {
         let id = random::any() >> 1 | 1;
         self.all.insert(
             id,
-            Registration { node, base, renewed: self.now, is_unresponsive: false, news: VecDeque::new() },
+            Registration {
+                node,
+                base,
+                keeps_sources,
+                renewed: self.now,
+                is_unresponsive: false,
+                news: VecDeque::new(),
+            },
         );
         id
     }
@@ -103,6 +112,10 @@ impl Registrations {
     pub(super) fn is_alive(&self, id: u64, forwarded: u64) -> bool {
         let base = self.all[&id].base;
         base == self.own_base || Receipts::has_issued(base, forwarded)
+    }
+
+    pub(super) fn keeps_sources(&self, id: u64) -> bool {
+        self.all[&id].keeps_sources
     }
 
     pub(super) fn is_unresponsive(&self, id: u64) -> bool {

@@ -174,7 +174,7 @@ impl BlockedClients {
         let waiter = self.queues.waiter(request_id);
         let reply = attempt(write_batch, waiter.call.database, &borrow(&waiter.call.words));
         // A command that was stopped may seem to have found nothing.
-        let Some(reply) = reply.or(write_batch.stopped().map(|_| Reply::Null)) else {
+        let Some(reply) = reply.or(write_batch.stopped().map(|_| vec![Reply::Null])) else {
             assert!(
                 waiter.state.offer().is_some(),
                 "ticket {request_id} finds nothing in a key with elements"
@@ -200,7 +200,7 @@ impl BlockedClients {
         let limit = (FAN_OUT_BYTES / readers).min(write_batch.bounds().effect_bytes / 2);
         let stop = write_batch.take_stop();
         match reply {
-            Some(reply) if stop.is_none() && reply.bytes() <= limit => {
+            Some(reply) if stop.is_none() && reply.iter().map(Reply::bytes).sum::<usize>() <= limit => {
                 self.notify(write_batch, request_id, encode_reply(&reply));
                 self.remove_waiter(request_id);
             }

@@ -257,6 +257,13 @@ impl<'a> WriteBatch<'a> {
         }
     }
 
+    /// Whether the database was flushed after a [revision](WriteBatch::shown_revision). That of
+    /// another shard counts as later than all entries of this one.
+    pub(crate) fn was_flushed_after(&self, revision: u64) -> bool {
+        let pending = self.pending().map_or(0, |pending| pending.emptied_at(self.database));
+        pending.max(self.contents.departed.last_flush(self.database)) > revision ^ self.shown_revision(0)
+    }
+
     /// The changes of this entry.
     pub fn changes(&self) -> impl Iterator<Item = Changed<'_>> {
         self.pending().into_iter().flat_map(Pending::entry_changes)

@@ -212,6 +212,55 @@ fn an_undelivered_reply_is_given_back_to_its_place() {
 }
 
 #[test]
+fn a_key_that_is_given_back_has_its_deadline() {
+    scenario(Layout::default(), |cluster| {
+        let node = cluster.followers(0).remove(0);
+        let mut producer = cluster.leader(0).connect();
+        let rotation = ("BRPOPLPUSH i i 0", "RPUSH i job");
+        for (pop, push) in KINDS[..8].iter().copied().chain([rotation]) {
+            let key = push.split(' ').nth(1).unwrap();
+            producer.call(&format!("{push}\nEXPIRE {key} 600"));
+            let deadline = producer.call(&format!("PEXPIRETIME {key}"));
+            drop(take_unheard(cluster, &node, pop));
+            cluster.reconnect(&node);
+            time::sleep(SECOND);
+            assert_eq!(producer.call(&format!("PEXPIRETIME {key}")), deadline, "{pop}");
+        }
+        assert_eq!(node.metric("kv_undelivered_replies_total"), 9.0);
+    });
+}
+
+#[test]
+fn an_element_that_is_given_back_shares_the_fate_of_its_key() {
+    // The key, what happens while its first element is away, and its elements and TTL in the end.
+    const CASES: [(&str, &str, &str, i64); 8] = [
+        ("RPUSH k a\nPEXPIRE k 400", "PING", "", -2),
+        ("RPUSH k a b\nPEXPIRE k 400", "PING", "", -2),
+        ("RPUSH k a\nPEXPIRE k 400", "RPUSH k new", "new", -1),
+        ("RPUSH k a b\nPEXPIRE k 400", "PERSIST k", "a b", -1),
+        ("RPUSH k a b", "EXPIREAT k 40000000000", "a b", 40_000_000_000),
+        ("RPUSH k a b\nEXPIREAT k 40000000000", "LPOP k", "a", 40_000_000_000),
+        ("RPUSH k a", "FLUSHDB", "", -2),
+        ("RPUSH k a b", "FLUSHDB\nRPUSH k new", "new", -1),
+    ];
+    scenario(Layout::default(), |cluster| {
+        let node = cluster.followers(0).remove(0);
+        let mut producer = cluster.leader(0).connect();
+        for (key, meanwhile, elements, deadline) in CASES {
+            producer.call(&format!("DEL k\n{key}"));
+            drop(take_unheard(cluster, &node, "BLPOP k 0"));
+            producer.call(meanwhile);
+            time::sleep(4 * MOMENT);
+            cluster.reconnect(&node);
+            time::sleep(2 * SECOND);
+            assert_eq!(producer.call("LRANGE k 0 -1").texts().join(" "), elements, "{key}, {meanwhile}");
+            assert_eq!(producer.call("EXPIRETIME k"), Value::Integer(deadline), "{key}, {meanwhile}");
+        }
+        assert_eq!(node.metric("kv_undelivered_replies_total"), CASES.len() as f64);
+    });
+}
+
+#[test]
 fn a_reply_that_its_client_does_not_read_is_given_back() {
     scenario(Layout::default(), |cluster| {
         let node = cluster.leader(0);
