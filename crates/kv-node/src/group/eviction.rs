@@ -97,7 +97,7 @@ impl Policy {
 
     /// Returns the worth of a key, if the policy applies to it.
     #[inline]
-    fn worth(self, Profile { usage, revision, deadline }: Profile, now: Tick) -> Option<Worth> {
+    fn worth(self, Profile { usage, revision, deadline, is_token }: Profile, now: Tick) -> Option<Worth> {
         let last_use = u64::from(usage.last().0);
         let (first, second) = match self.order {
             Order::Idle => (last_use, revision),
@@ -105,7 +105,8 @@ impl Policy {
             Order::Random => (0, 0),
             Order::Deadline => (deadline, 0),
         };
-        (deadline != 0 || !self.needs_ttl).then_some(Worth::from(first) << u64::BITS | Worth::from(second))
+        let applies = !is_token && (deadline != 0 || !self.needs_ttl);
+        applies.then_some(Worth::from(first) << u64::BITS | Worth::from(second))
     }
 
     /// Returns the present worth of a key, if it may be evicted.
@@ -293,7 +294,7 @@ impl Pool {
 }
 
 /// The keys among which a policy chooses, and some that may not be evicted: removed ones, the
-/// server's own, and those of slots that move.
+/// server's own, the tokens of `ONCE`, and those of slots that move.
 struct Population<'a> {
     policy: Policy,
     /// Databases of the store, with their numbers and counts.

@@ -217,7 +217,7 @@ impl Database {
                     return false;
                 }
                 let goes_on = self.resolve_newest(record.held(), u64::MAX, |revision, held| {
-                    visit(record.key(), Profile { usage, revision, deadline: held.deadline })
+                    visit(record.key(), Profile::of(usage, revision, held))
                 });
                 left = if goes_on == Some(false) { 0 } else { left - 1 };
                 true
@@ -229,12 +229,12 @@ impl Database {
 
     /// Returns the profile of a key at a revision, with its present usage.
     pub(super) fn profile(&self, key: HashedKey<'_>, at: u64) -> Option<Profile> {
-        let read = |revision, held: HeldValue<'_>| (revision, held.deadline);
+        let read = |revision, held: HeldValue<'_>| Profile::of(Usage::UNKNOWN, revision, held);
         let (usage, newest) = self.newest.read_usage(key.hash, key.bytes, |newest, usage| {
             (usage, (newest.revision <= at).then(|| self.resolve_newest(newest, at, read)))
         })?;
-        let (revision, deadline) = newest.unwrap_or_else(|| self.resolve_replaced(key.bytes, at, read))?;
-        Some(Profile { usage, revision, deadline })
+        let profile = newest.unwrap_or_else(|| self.resolve_replaced(key.bytes, at, read))?;
+        Some(Profile { usage, ..profile })
     }
 
     /// Changes the usage of a key, if it has a record.

@@ -5,6 +5,8 @@
 
 use kv_protocol::command::random;
 
+use super::page::HeldValue;
+
 /// The memory for one key, with the unused room of its list.
 pub(crate) const USAGE_BYTES: usize = size_of::<Usage>() + 2;
 
@@ -81,4 +83,18 @@ pub struct Profile {
     pub revision: u64,
     /// See [`Item::deadline`](super::Item::deadline).
     pub deadline: u64,
+    /// Whether the key holds a reply of `ONCE`. Without it a retry would be executed again, so no
+    /// policy evicts it.
+    pub is_token: bool,
+}
+
+/// Begins the value of a key that holds a reply of `ONCE`.
+pub(crate) const TOKEN_MARK: &[u8] = b"\xffonce\x01";
+
+impl Profile {
+    #[inline]
+    pub(super) fn of(usage: Usage, revision: u64, held: HeldValue<'_>) -> Profile {
+        let is_token = held.kind.is_none() && held.value.starts_with(TOKEN_MARK);
+        Profile { usage, revision, deadline: held.deadline, is_token }
+    }
 }

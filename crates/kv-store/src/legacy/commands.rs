@@ -57,7 +57,7 @@ fn old_row(name: &str) -> Option<Function> {
         "scan" => |batch, words| redis::keys::scan(batch, words, keys::matches),
         "randomkey" => keys::randomkey,
         "memory|usage" => keys::memory_usage,
-        "once" => |batch, words| redis::once::once_with(batch, words, Types::Flat, execute),
+        "once" => |batch, words| redis::once::once_with(batch, words, Types::Flat, None, execute),
         "function|flush" => |_, words| redis::functions::check_flush(words).and(Err(NO_SCRIPTS.into())),
         "eval" | "eval_ro" | "evalsha" | "evalsha_ro" | "fcall" | "fcall_ro" | "script|load"
         | "script|exists" | "script|flush" | "function|load" | "function|delete" | "function|list"

@@ -48,10 +48,9 @@ impl WriteBatch<'_> {
         let stored = || self.contents.database(database).profile(key, self.revision);
         match self.source(database, key) {
             Source::Change(change) => {
-                let deadline = change.value(&mut None)?.deadline;
                 let now = self.tick.unwrap_or_default();
                 let usage = stored().map_or(Usage::new(now), |stored| stored.usage.written(now));
-                Some(Profile { usage, revision: change.index(), deadline })
+                Some(Profile::of(usage, change.index(), change.value(&mut None)?))
             }
             Source::Flush(_) => None,
             Source::Store => stored(),

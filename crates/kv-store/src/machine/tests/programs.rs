@@ -8,12 +8,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_runtime::Runtime;
 use fiber_runtime::sim::SplitMix64;
-use kv_protocol::command::program::{DATABASES, Reply};
+use kv_protocol::command::program::{DATABASES, Reply, decode_replies_with, encode_replies_with};
+use kv_protocol::command::reply::Types;
 use kv_protocol::command::write::MAX_KEY_BYTES;
 use kv_protocol::command::{Call, Outcome, Program, Read, Watched, Write};
 use moon_testkit::effort::few_or_all;
 
 use super::{Driver, bytes};
+use crate::keyspace::usage::TOKEN_MARK;
 use crate::keyspace::{Bounds, Pending, WriteBatch};
 use crate::machine::KvMachine;
 use crate::redis;
@@ -463,4 +465,31 @@ fn a_command_behind_once_is_executed_once_however_often_it_is_sent() {
         let Reply::Error(error) = driver.call(START, line) else { panic!("{line}") };
         assert!(error.contains(expected), "{line}: {error}");
     }
+}
+
+#[test]
+fn once_refuses_another_command_with_the_same_token() {
+    let mut driver = Driver::new();
+    assert_eq!(driver.call(START, "ONCE token 10 APPEND ab c"), Reply::Integer(1));
+    for other in ["APPEND ab d", "APPEND a bc", "SETNX ab c"] {
+        let reply = driver.call(START, &format!("ONCE token 10 {other}"));
+        assert_eq!(reply, Reply::Error("ERR the key holds the reply of ONCE to another command".into()));
+    }
+    assert_eq!(driver.call(START, "once token 20 append ab c"), Reply::Integer(1));
+    assert_eq!(driver.call(START, "DBSIZE"), Reply::Integer(2));
+}
+
+#[test]
+fn tokens_with_and_without_a_digest_end_with_their_reply() {
+    let mut driver = Driver::new();
+    driver.call(START, "ONCE new 10 INCR n");
+    let Reply::Bulk(value) = driver.call(START, "GET new") else { panic!("no token") };
+    // This is how 0.7.0 reads a token.
+    let replies = decode_replies_with(value.slice(TOKEN_MARK.len()..), Types::All);
+    assert_eq!(replies.unwrap().pop(), Some(Reply::Integer(1)));
+
+    let value = [TOKEN_MARK, &encode_replies_with(&[Reply::Integer(7)], Types::All)].concat().into();
+    let set = Call { database: 0, words: [bytes("SET"), bytes("old"), value].into_iter().collect() };
+    driver.run(START, &[Program::Single(set)]);
+    assert_eq!(driver.call(START, "ONCE old 10 INCR n"), Reply::Integer(7));
 }
