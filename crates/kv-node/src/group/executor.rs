@@ -24,6 +24,7 @@ use kv_process::runtime::date::CLOCK;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_protocol::command::program::MAX_PROGRAMS;
+use kv_protocol::command::since::DETAILS_SINCE;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::{Error, Origin, Refusal};
 use kv_store::keyspace::{Bounds, ChangeSet, Pending, Store, SubscriberCounts, WriteBatch};
@@ -230,6 +231,9 @@ impl Executor<'_> {
                 if group.adds_details(now) {
                     write_batch.add_details(entry_bytes / 4, &summary);
                 }
+                if group.versions.all_understand(DETAILS_SINCE) {
+                    write_batch.allow_expiries(room::expiry_bytes(entry_bytes));
+                }
                 write_batch.set_budget(&group.store.budget);
                 write_batch.obey(|| group.permits.present());
                 if !needs_lua {
@@ -278,6 +282,11 @@ impl Executor<'_> {
         self.entry.shrink_to(BATCH_BYTES);
         assert_eq!(pipeline.number, self.pipelines, "only the newest pipeline goes on");
         self.pipeline = Some(pipeline);
+        if std::mem::take(&mut self.room.is_outdated) {
+            // The next batch needs the revision that apply is about to publish.
+            drop(pin);
+            time::sleep(PAUSE);
+        }
         result
     }
 
@@ -293,13 +302,16 @@ impl Executor<'_> {
             match &mut self.pipeline {
                 Some(pipeline) => {
                     let serving_bytes = if self.blocked_clients.has_ready() { SERVING_BYTES } else { 0 };
+                    let removals = usize::from(self.room.owes());
+                    let removal_bytes = removals * room::expiry_bytes(replica.config().max_command_bytes);
+                    let bytes = head.payload_bytes + serving_bytes + removal_bytes;
                     if pipeline.pending.allocated_bytes() >= most_pending {
                         pipeline.pending.advance(store.view().published());
                     }
                     let has_room = pipeline.pending.allocated_bytes() < most_pending
                         && !self.group.memory.defragmenter.holds_executor()
                         && self.replies.has_room()
-                        && pipeline.appender.has_room(head.operations, head.payload_bytes + serving_bytes);
+                        && pipeline.appender.has_room(head.operations + removals, bytes);
                     if has_room {
                         return Ok(self.pipeline.take().expect("it is there"));
                     }
@@ -349,8 +361,10 @@ pub(super) enum Appended {
 
 /// What must happen before an operation.
 enum Postponed {
-    /// Keys are evicted. The value is the room that is needed, in bytes.
+    /// Keys are removed or evicted. The value is the room that is needed, in bytes.
     ForMemory(u64),
+    /// Expired keys are removed, and none is evicted.
+    ForExpiry,
     /// Blocked clients must first get the elements that the operation would discard.
     ForClients,
 }
@@ -388,6 +402,11 @@ impl JobBatch<'_> {
                     self.flush();
                     self.write_batch.reserve(head.operations, head.payload_bytes);
                 }
+                if !self.remove_owed(head) {
+                    self.output.note_deadline(head.deadline);
+                    jobs.push_front(job);
+                    break;
+                }
                 if self.blocked_clients.has_ready() {
                     // These clients are still unserved, because the log has had no room for their
                     // entries.
@@ -414,6 +433,7 @@ impl JobBatch<'_> {
             let goes_on = |next: &Head| self.takes_more() && self.output.has_room(next);
             if self.output.bytes >= BATCH_BYTES
                 || self.needs_thread()
+                || self.room.is_outdated
                 || ((needs_lua || self.write_batch.has_taken_turn()) && time::now() >= end)
                 || !jobs.front().is_some_and(|next| goes_on(next.head()))
             {
@@ -490,7 +510,8 @@ impl JobBatch<'_> {
     /// it, and blocked clients are served after it, in entries of their own. `answers` are those of
     /// its job since the last one with an entry, and the last of them is replaced by its own.
     ///
-    /// Returns `None` if the operation needs the thread for scripts. Its answer is then invalid.
+    /// Returns `None` if the operation needs the thread for scripts, or a newer revision. Its
+    /// answer is then invalid.
     #[inline(always)]
     pub(super) fn execute<T: Operation>(
         &mut self,
@@ -499,10 +520,10 @@ impl JobBatch<'_> {
         answers: &mut [Answer<T>],
     ) -> Option<Appended> {
         let answer = answers.last_mut().expect("an operation has a place for its answer");
-        let mut may_evict = self.room.policy().is_some();
-        if may_evict {
+        if self.room.policy().is_some() {
             self.evict_excess();
         }
+        let mut may_free = true;
         let mut is_repeated = false;
         let texts = loop {
             let texts = self.attempt(operation, head, answer);
@@ -511,13 +532,17 @@ impl JobBatch<'_> {
                 self.write_batch.undo();
                 return None;
             }
-            match self.postponement(operation, may_evict) {
+            match self.postponement(operation, may_free) {
                 None => break texts,
                 Some(Postponed::ForMemory(bytes)) => {
-                    may_evict = self.make_room(bytes, is_repeated);
+                    may_free = self.make_room(bytes, is_repeated);
                     is_repeated = true;
                 }
+                Some(Postponed::ForExpiry) => _ = self.free_expired(),
                 Some(Postponed::ForClients) => self.serve_clients(head.origin.request_id),
+            }
+            if self.room.is_outdated {
+                return None;
             }
             *answer = placeholder();
         };
@@ -583,10 +608,13 @@ impl JobBatch<'_> {
 
     /// Returns what must happen first, if the attempt is to be dropped and made again.
     #[inline(always)]
-    fn postponement<T: Operation>(&mut self, operation: &T, may_evict: bool) -> Option<Postponed> {
+    fn postponement<T: Operation>(&mut self, operation: &T, may_free: bool) -> Option<Postponed> {
         let write_batch = &mut self.write_batch;
+        if write_batch.has_no_room() && write_batch.may_have_expired() {
+            return Some(Postponed::ForExpiry);
+        }
         if write_batch.stopped() == Some(Stop::Memory) {
-            if may_evict {
+            if may_free && (self.room.policy().is_some() || write_batch.may_have_expired()) {
                 return Some(Postponed::ForMemory(write_batch.growth_bytes().max(1).cast_unsigned()));
             }
             // The refusal of a very large write does not show that smaller writes fail, so it is
@@ -654,6 +682,7 @@ impl JobBatch<'_> {
             *answer = operation.stopped(Stop::Effects);
             return Appended::Nothing;
         }
+        self.room.note_entry(&self.write_batch);
         self.append(|| operation.only_consumes());
         Appended::Entry
     }

@@ -1,4 +1,5 @@
-//! The leader has expired keys removed: each entry with a time removes some of them.
+//! The leader has expired keys removed in the background. Under load, the executor also removes
+//! them in proportion to the writes (`executor/room.rs`).
 
 use std::time::Duration;
 
@@ -21,19 +22,17 @@ const IDLE_PERIOD: Duration = Duration::from_secs(1);
 /// writes of clients wait for all of them.
 const REMOVALS: usize = 2;
 
-/// The keys that a detailed entry removes, at least and at most. The entries of clients then remove
-/// none, so the number follows theirs.
-pub(super) const NAMED_KEYS: usize = 256;
-const MAX_NAMED_KEYS: usize = 16 << 10;
+/// The keys that such an entry removes, and their number while expired keys are left over.
+pub(super) const FIRST_KEYS: usize = 256;
+pub(super) const BACKLOG_KEYS: usize = 2048;
 
 /// Even an idle master sends a `PING` every ten seconds.
 const STALLED: &str = "run `kvctl import` with --follow, or with --detach";
 
 impl Group {
     /// Removes some expired keys, and what emptied databases have left in memory, if this node
-    /// leads. Returns the time until there may be more of them. `entries` were applied since the
-    /// last call.
-    fn remove_some_keys(&self, entries: u64) -> Result<Duration, Error> {
+    /// leads. Returns the time until there may be more of them.
+    fn remove_some_keys(&self) -> Result<Duration, Error> {
         let summary = self.store.summary();
         let is_behind = |summary: &Summary| {
             let view = self.store.view();
@@ -54,8 +53,11 @@ impl Group {
         if !was_behind && next_deadline > now {
             return Ok(PERIOD);
         }
-        let keys = (entries as usize / 2).clamp(NAMED_KEYS, MAX_NAMED_KEYS);
-        self.remove_expired(if was_behind { REMOVALS } else { 1 }, keys, deadline)?;
+        if was_behind {
+            self.remove_expired(REMOVALS, BACKLOG_KEYS, deadline)?;
+        } else {
+            self.log_time(1, deadline)?;
+        }
         let after = self.store.summary();
         // A detailed entry leaves the expired keys of frozen slots.
         let is_frozen = self.store.routes().is_some_and(|routes| routes.own.moving(Phase::Frozen).is_some());
@@ -73,7 +75,7 @@ pub(super) fn remove_keys(group: &Group) {
         let before = std::mem::replace(&mut summary, group.store.summary());
         let is_stalled = summary.revision == before.revision && group.store.view().has_source();
         group.failures.set(Job::Follow, is_stalled.then(|| STALLED.to_owned()));
-        let result = group.remove_some_keys(summary.applied_index.saturating_sub(before.applied_index));
+        let result = group.remove_some_keys();
         let error = match &result {
             Err(error) if group.leads() => Some(error),
             _ => None,

@@ -437,10 +437,10 @@ impl Group {
     /// # Errors
     /// The error is never [`Error::OutcomeUnknown`], because the call is safe to repeat.
     pub(crate) fn log_time(&self, entries: usize, deadline: Instant) -> Result<(), Error> {
-        self.remove_expired(entries, expiry::NAMED_KEYS, deadline)
+        self.remove_expired(entries, expiry::FIRST_KEYS, deadline)
     }
 
-    /// As [`Group::log_time`]. A detailed entry removes up to `keys`.
+    /// As [`Group::log_time`]. Each entry removes about `keys` at most.
     fn remove_expired(&self, entries: usize, keys: usize, deadline: Instant) -> Result<(), Error> {
         match self.execute(&vec![BackgroundTask::Time { keys }; entries], RequestOptions::until(deadline)) {
             Err(Error::OutcomeUnknown { .. }) => Err(Error::refused(Refusal::DeadlineExceeded)),

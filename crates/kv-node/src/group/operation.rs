@@ -337,8 +337,8 @@ fn is_one_of(program: &Program, names: &[&str]) -> bool {
 /// A write that the leader makes without a client.
 #[derive(Clone)]
 pub(super) enum BackgroundTask {
-    /// Appends an entry with the leader's time. A detailed one names up to this number of expired
-    /// keys.
+    /// Appends an entry with the leader's time, which removes about this number of expired keys at
+    /// most.
     Time { keys: usize },
     /// Does nothing itself. It causes eviction, because keys are evicted before each operation.
     Evict,

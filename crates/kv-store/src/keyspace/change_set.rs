@@ -152,6 +152,11 @@ impl ChangeSet {
         !self.runs.is_empty()
     }
 
+    /// Whether one of its entries only removes what has expired.
+    pub(super) fn is_expiry(&self, entry: &EntryChanges) -> bool {
+        matches!(self.notes[entry.notes.range()].last(), Some(Note::Expiries))
+    }
+
     /// Returns the answers of a [`Note::Receipt`].
     pub(crate) fn answers(&self, answers: &Range<usize>) -> &[u8] {
         &self.bytes[answers.clone()]
@@ -242,6 +247,13 @@ impl<'a> Changed<'a> {
 
     pub(crate) fn is_removal(self) -> bool {
         matches!(self.change.content, Content::Removed)
+    }
+
+    /// Whether its entry is sealed, and only removes what has expired.
+    pub(super) fn is_expiry(self) -> bool {
+        let entries = &self.set.entries;
+        let found = entries.binary_search_by_key(&self.index(), |entry| entry.index);
+        found.is_ok_and(|at| self.set.is_expiry(&entries[at]))
     }
 
     /// The entry that has [replaced](Change::replaced_after) it; `u64::MAX` if none has.

@@ -73,6 +73,9 @@ pub(crate) struct Contents {
     pub(crate) skips_entry: AtomicBool,
     /// [`Summary::next_deadline`], for a quick look.
     pub(super) next_deadline: AtomicU64,
+    /// The last entry that has removed an expired key which the leader has not named. It is stored
+    /// before the removal. Relaxed: the locks of the pages and of the expiry index order it.
+    pub(crate) unnamed_expiry: AtomicU64,
     /// The sum over all databases, for a quick look.
     pub(super) memory_bytes: AtomicU64,
     /// The revision that has emptied the database which is swept next; `u64::MAX` if there is none.
@@ -124,6 +127,7 @@ impl Contents {
             skips_entry: Default::default(),
             next_deadline: AtomicU64::new(u64::MAX),
             memory_bytes: AtomicU64::new(0),
+            unnamed_expiry: AtomicU64::new(0),
             next_sweep: AtomicU64::new(u64::MAX),
             published: AtomicU64::new(0),
             horizon: AtomicU64::new(0),

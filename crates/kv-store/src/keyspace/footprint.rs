@@ -5,12 +5,13 @@
 //! | the record in its [page](super::page) | from the lengths, with the average unused room |
 //! | a long value | from its length and the size classes of the allocator |
 //! | a large collection | its trees count their nodes |
+//! | a large hash whose expired fields are not freed yet | from the lengths of its other fields |
 //! | the index of deadlines | from the lengths, as a share of the entry of a page |
 //!
 //! The shapes of trees depend on a node's history, so the sums differ a little between
 //! nodes. Only the leader decides by them, and applying an entry never does.
 
-use kv_values::value::{Value, allocation_bytes};
+use kv_values::value::{Collection, Value, allocation_bytes};
 
 use super::item::Item;
 use super::page::{HeldValue, Large, MAX_PACKED_BYTES};
@@ -48,7 +49,11 @@ pub struct Footprint {
 impl Footprint {
     #[inline(always)]
     pub(super) fn of(value: &Value, deadline: u64) -> Footprint {
-        Footprint { value_bytes: value.len(), tree_bytes: value.memory_bytes(), has_ttl: deadline != 0 }
+        let tree_bytes = value.memory_bytes().map(|bytes| match value {
+            Value::Collection(hash) if hash.masked_fields() > 0 => bytes.min(purged_bytes(hash)),
+            _ => bytes,
+        });
+        Footprint { value_bytes: value.len(), tree_bytes, has_ttl: deadline != 0 }
     }
 
     /// The memory of the record and the value.
@@ -63,6 +68,12 @@ impl Footprint {
         let value = self.tree_bytes.unwrap_or_else(|| OWNER_BYTES + allocation_bytes(length - key.len()));
         (with_slack(RECORD_BYTES + size_of::<Large>()) + allocation_bytes(key.len()) + value) as u64
     }
+}
+
+/// Estimates the memory of a hash without its masked fields, which must not cause an `OOM`.
+#[cold]
+fn purged_bytes(hash: &Collection) -> usize {
+    with_slack(hash.bytes())
 }
 
 /// Adds what a growing buffer and the allocator leave unused, on average.

@@ -8,7 +8,7 @@
 
 mod edits;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -121,6 +121,11 @@ impl Pending {
             assert_eq!(self.growth.front(), None, "growth is counted twice at entry {applied}");
             assert_eq!(self.applied_bytes, self.allocated, "bytes stay pending at entry {applied}");
         }
+    }
+
+    /// The store has all entries up to this one.
+    pub(super) fn applied(&self) -> u64 {
+        self.applied
     }
 
     /// Makes room for `entries` further entries, with `bytes` of keys and values.
@@ -281,6 +286,19 @@ impl Pending {
     pub(super) fn growth(&self, database: u8) -> i64 {
         self.total_growth[usize::from(database)]
     }
+
+    /// Replaces what some entries add to the memory of some databases.
+    pub(super) fn replace_growth(&mut self, growth: &BTreeMap<(u64, u8), i64>) {
+        if growth.is_empty() {
+            return;
+        }
+        for (index, database, bytes) in &mut self.growth {
+            if let Some(new) = growth.get(&(*index, *database)) {
+                self.total_growth[usize::from(*database)] += new - *bytes;
+                *bytes = *new;
+            }
+        }
+    }
 }
 
 /// The open entry.
@@ -432,6 +450,25 @@ impl Pending {
         self.find(database, key, self.last)
     }
 
+    /// As [`Pending::newest_sealed`], without the removals of what has expired.
+    pub(super) fn newest_write(&self, database: u8, key: HashedKey<'_>) -> Option<Changed<'_>> {
+        std::iter::successors(self.newest_sealed(database, key), |change| self.previous(*change))
+            .find(|change| !change.is_expiry())
+    }
+
+    /// The change of the same key that comes before `change`.
+    pub(super) fn previous(&self, change: Changed<'_>) -> Option<Changed<'_>> {
+        self.find(change.database(), change.hashed_key(), change.index() - 1)
+    }
+
+    /// The removals of what has expired, in the closed sets, as far as the store lacks them.
+    pub(super) fn expiries(&self) -> impl Iterator<Item = Changed<'_>> {
+        self.closed.iter().flat_map(move |Closed { set, .. }| {
+            let entries = set.entries.iter().filter(move |it| it.index > self.applied && set.is_expiry(it));
+            entries.flat_map(|entry| set.changes(entry.changes.range()))
+        })
+    }
+
     #[inline(always)]
     fn find(&self, database: u8, key: HashedKey<'_>, last: u64) -> Option<Changed<'_>> {
         let found = self.chains.find(
@@ -497,12 +534,21 @@ impl Pending {
 
     /// The newest change of each key of a database that differs from the store.
     pub(super) fn changes(&self, database: u8) -> impl Iterator<Item = Changed<'_>> {
-        let sets = self.closed.iter().map(|closed| &*closed.set).chain([&self.open]);
-        sets.flat_map(|set| set.changes(0..set.changes.len())).filter(move |it| {
+        self.all_changes().filter(move |it| {
             it.database() == database
                 && it.index() >= self.emptied_at(database)
                 && self.newest(database, it.hashed_key()).map(Changed::index) == Some(it.index())
         })
+    }
+
+    /// The changes whose key or fields expire until `time`. Later ones may have replaced them.
+    pub(super) fn due_until(&self, time: u64) -> impl Iterator<Item = Changed<'_>> {
+        self.all_changes().filter(move |change| (1..=time).contains(&change.due()))
+    }
+
+    fn all_changes(&self) -> impl Iterator<Item = Changed<'_>> {
+        let sets = self.closed.iter().map(|closed| &*closed.set).chain([&self.open]);
+        sets.flat_map(|set| set.changes(0..set.changes.len()))
     }
 
     pub(super) fn session(&self, client_id: u128) -> Option<&SessionRecord> {

@@ -12,6 +12,7 @@
 
 mod details;
 mod effects;
+mod expiry;
 mod held;
 mod listing;
 mod lookup;
@@ -46,6 +47,7 @@ use super::subscriber_counts::SubscriberCounts;
 use super::summary::{Counts, Summary};
 use super::usage::Tick;
 
+pub(crate) use expiry::EXPIRY_STEP;
 pub(crate) use meter::{CHANGE_WORK, ELEMENT_WORK, KEY_WORK};
 pub use meter::{MAX_REPLY_BYTES, MAX_WORK};
 
@@ -172,6 +174,7 @@ struct Writer<'a> {
     /// See [`WriteBatch::claim_revision`].
     is_claimed: bool,
     details: details::Details,
+    expiries: expiry::Expiries,
 }
 
 impl<'a> WriteBatch<'a> {
@@ -273,6 +276,7 @@ impl<'a> WriteBatch<'a> {
         entry: &'a mut Vec<u8>,
         logged_time: u64,
     ) -> WriteBatch<'a> {
+        let counted_at = pending.applied();
         pending.advance(self.revision);
         let writer = Writer {
             subscriber_counts: None,
@@ -283,6 +287,7 @@ impl<'a> WriteBatch<'a> {
             adds_data: false,
             is_claimed: false,
             details: details::Details::default(),
+            expiries: expiry::Expiries::default(),
         };
         let time = self.now.max(logged_time);
         let mut write_batch = WriteBatch {
@@ -293,6 +298,7 @@ impl<'a> WriteBatch<'a> {
             role: Role::Executor(writer),
             ..self
         };
+        write_batch.recount_expiries(counted_at);
         write_batch.load_ownership();
         write_batch.load_source();
         if write_batch.has_source() {

@@ -2,12 +2,13 @@
 //!
 //! Keys expire by the clock of the log: an entry may carry the leader's time, and from then on the
 //! keys whose deadline it has reached do not exist. They are removed later, some with each such
-//! entry, or by name while the cluster has readers of changes.
+//! entry, and the others when the leader names them.
 //! Only an entry of its own kind sets that clock back, and only when all of them are gone.
 //!
 //! The expired fields of a hash are one step, however many they are. A large hash only masks them.
 //! Each publication frees some masked fields, which is no part of the state.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,15 +22,15 @@ use crate::keyspace::change_set::Changed;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::table::PREFETCH_KEYS;
+use crate::keyspace::write_batch::EXPIRY_STEP;
 use crate::keyspace::{Item, due, is_hidden};
 
-/// Keys that one entry removes because they have expired. Part of the state machine: equal on every
-/// node.
-const EXPIRY_STEP: usize = 256;
-
-/// Masked fields that a publication frees for each of its entries, and at most.
+/// Masked fields that a publication frees for each of its entries, and at most for those.
 const PURGED_PER_ENTRY: usize = 64;
 pub(super) const MAX_PURGED: usize = 1024;
+
+/// The least memory of a field with a deadline in a large hash.
+const FIELD_BYTES: usize = 32;
 
 impl KvMachine {
     /// Whether a key of a database has expired and waits to be removed.
@@ -71,6 +72,7 @@ impl KvMachine {
             let keys = self.contents.database(database).table();
             let Some(next) = keys.next_due(self.time) else { return count };
             if count.is_multiple_of(PREFETCH_KEYS) {
+                self.contents.unnamed_expiry.store(index, Ordering::Relaxed);
                 keys.prefetch_due(self.time, |key| self.contents.departed.prefetch(database, key));
             }
             self.expire(index, database, due::parts(&next).1.into());
@@ -91,7 +93,7 @@ impl KvMachine {
         pause
     }
 
-    /// Removes what has expired of the keys that a detailed entry names.
+    /// Removes what has expired of the keys that an entry names.
     #[inline(never)]
     pub(super) fn remove_named<'a>(&mut self, index: u64, changes: impl Iterator<Item = Changed<'a>>) {
         for (count, change) in (1_usize..).zip(changes) {
@@ -121,7 +123,11 @@ impl KvMachine {
             self.note_expiry(database, key.bytes, &item)
         };
         match rest {
-            Some(rest) => self.set_item(index, database, key, rest),
+            Some(rest) => {
+                let before = self.allocated;
+                self.set_item(index, database, key, rest);
+                self.allocated_by_expiry += self.allocated - before;
+            }
             None => self.put_tombstone(index, database, key, written),
         }
         self.shard.handover.is_silent = false;
@@ -137,10 +143,11 @@ impl KvMachine {
         self.used_totals().any(|totals| !totals.unpurged.is_empty())
     }
 
-    /// Frees some masked fields, for a publication of `entries` entries.
+    /// Frees some masked fields, for a publication of `entries` entries that have `allocated` bytes.
+    /// Masked fields leave memory at least as fast as new data comes.
     #[cold]
-    pub(super) fn purge(&mut self, entries: usize) {
-        let mut left = entries.saturating_mul(PURGED_PER_ENTRY).min(MAX_PURGED);
+    pub(super) fn purge(&mut self, entries: usize, allocated: usize) {
+        let mut left = entries.saturating_mul(PURGED_PER_ENTRY).min(MAX_PURGED).max(allocated / FIELD_BYTES);
         for database in self.used {
             while left > 0
                 && let Some(key) = self.databases[usize::from(database)].unpurged.pop_first()

@@ -87,6 +87,8 @@ pub struct KvMachine {
     tombstones: Vec<garbage::Tombstone>,
     /// Bytes that entries have allocated since the last publication.
     allocated: usize,
+    /// The part of `allocated` that the expiry of fields has taken.
+    allocated_by_expiry: usize,
     /// What the budget counts for [`KvMachine::replaced_bytes`].
     replaced: Charge,
     /// What the budget counts for the usage of keys.
@@ -171,6 +173,7 @@ impl KvMachine {
             garbage: Garbage::default(),
             tombstones: Vec::new(),
             allocated: 0,
+            allocated_by_expiry: 0,
             replay_bytes: 0,
             index: 0,
             revision: 0,

@@ -36,6 +36,7 @@ impl KvMachine {
         self.store_entries();
         self.index = self.index.max(index);
         let allocated = std::mem::take(&mut self.allocated);
+        let written = allocated - std::mem::take(&mut self.allocated_by_expiry);
         self.changed_keys = 0;
         self.contents.effort.note_memory(allocated, self.tombstones.len());
 
@@ -44,7 +45,7 @@ impl KvMachine {
             self.finds_expired(database);
         }
         if self.has_unpurged() {
-            self.purge((self.index - self.contents.summary().applied_index) as usize);
+            self.purge((self.index - self.contents.summary().applied_index) as usize, written);
         }
         if let Some(counter) = &mut self.shard.counter {
             counter.publish(&self.contents, self.index);

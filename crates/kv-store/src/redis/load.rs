@@ -123,6 +123,7 @@ fn check_room(batch: &mut WriteBatch<'_>, evicts: bool) -> Result<()> {
     if evicts {
         batch.check_memory();
     } else if batch.excess_bytes(0) > 0 {
+        batch.note_no_room();
         batch.undo();
         return Err(NO_ROOM.into());
     }

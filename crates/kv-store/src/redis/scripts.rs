@@ -226,6 +226,7 @@ pub(super) fn run(
     let Rights { ignores_memory, has_no_flags, .. } = *rights;
     let only_reads = only_reads || rights.only_reads;
     if !(only_reads || ignores_memory || has_no_flags) && batch.is_full() {
+        batch.note_no_room();
         return Err(OUT_OF_MEMORY.into());
     }
     let (keys, arguments) = words.tail(3).split_at(key_count);

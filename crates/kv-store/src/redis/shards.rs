@@ -157,6 +157,7 @@ fn step(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
             if next.imported_bytes > own.imported_bytes
                 && let Err(problem) = batch.memory().check_import(own.shard)
             {
+                batch.note_no_room();
                 batch.undo();
                 return Err(failure(problem));
             }

@@ -21,7 +21,7 @@ pub(in crate::group) trait Task: Send {
     /// Returns whether the client still waits. From now on it cannot take the job back.
     fn take(&mut self) -> bool;
 
-    /// Executes its first operations. Returns false if the first one needs the thread for scripts.
+    /// Executes its first operations. Returns false if the first one must wait for the next batch.
     fn run(&mut self, batch: &mut JobBatch<'_>) -> bool;
 
     /// Sends the answers, or why there are none.

@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use kv_protocol::command::edit::{Edit, Kind};
 use kv_protocol::command::effect::Effect;
-use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::reserved::is_hidden;
 use kv_protocol::slots::{self, Ownership, Phase, SlotEpoch, Slots, slot};
 use kv_values::feed::Happening;
@@ -59,6 +58,7 @@ impl WriteBatch<'_> {
         let first_due = if summary.has_ended { 0 } else { summary.next_deadline };
         self.role.writer_mut().expect("only the executor makes entries").details =
             Details { limit, first_due, ..Details::default() };
+        self.allow_expiries(limit / 4);
     }
 
     /// Whether this is the executor's batch, and it adds details.
@@ -67,7 +67,7 @@ impl WriteBatch<'_> {
         self.is_detailed && self.role.is_executor()
     }
 
-    fn detail(&mut self, detail: Detail<'_>) {
+    pub(super) fn detail(&mut self, detail: Detail<'_>) {
         let writer = self.role.writer_mut().expect("only the executor makes entries");
         if writer.details.has_gap {
             return;
@@ -122,7 +122,7 @@ impl WriteBatch<'_> {
     }
 
     /// Whether the readers of this shard learn of the changes of a key.
-    fn is_reported(&self, database: u8, key: &[u8]) -> bool {
+    pub(super) fn is_reported(&self, database: u8, key: &[u8]) -> bool {
         !is_hidden(database, key)
             && self
                 .ownership
@@ -231,7 +231,7 @@ impl WriteBatch<'_> {
     }
 
     /// What a key holds if it, or one of its fields, has expired at `time` and is not removed yet.
-    fn due(&self, database: u8, key: &[u8], time: u64) -> Option<Item> {
+    pub(super) fn due(&self, database: u8, key: &[u8], time: u64) -> Option<Item> {
         let key = self.hashed(key);
         let is_due = |due: u64| (1..=time).contains(&due);
         match self.source(database, key) {
@@ -255,7 +255,7 @@ impl WriteBatch<'_> {
         !item.lasts(self.time)
     }
 
-    fn report_expiry(&mut self, database: u8, key: &[u8], item: &Item, time: u64) {
+    pub(super) fn report_expiry(&mut self, database: u8, key: &[u8], item: &Item, time: u64) {
         if let Some(own) = self.ownership.as_deref()
             && own.moving(Phase::Owned).is_some_and(|gained| gained.slots.contains(slot(key)))
             && !item.expires_within(own.handover, time)
@@ -291,47 +291,6 @@ impl WriteBatch<'_> {
                     self.report_expiry(database, key, &item, time);
                 }
             }
-        }
-    }
-
-    /// Fills the entry with the removal of up to `most` expired keys, or of their expired fields.
-    /// The keys of frozen slots stay: only the end of the move shows which shard reports them.
-    /// An entry without details removes expired keys by itself.
-    pub fn remove_expired(&mut self, mut most: usize) {
-        if !self.is_detailed {
-            return;
-        }
-        let own = self.ownership.clone();
-        let frozen = own.as_deref().and_then(|own| own.moving(Phase::Frozen));
-        let (contents, time) = (self.contents, self.time);
-        for database in 0..DATABASES {
-            contents.database(database).table().visit_first_due(time, |key, _| {
-                self.pass_key();
-                let is_frozen =
-                    frozen.is_some_and(|it| it.slots.contains(slot(key)) && !is_hidden(database, key));
-                let has_room =
-                    most > 0 && self.role.writer().is_some_and(|it| it.entry.len() < it.details.limit / 4);
-                if let Some(item) = self.due(database, key, time).filter(|_| has_room && !is_frozen) {
-                    self.remove_due(database, key, &item);
-                    most -= 1;
-                }
-                has_room
-            });
-        }
-        if self.effect_bytes() > 0 {
-            self.annotate(Effect::Expiries);
-        }
-    }
-
-    fn remove_due(&mut self, database: u8, key: &[u8], item: &Item) {
-        // The limits on effects and on the disk do not apply.
-        self.annotate(match item.lasts(self.time) {
-            true => Effect::Expire { database, key, deadline: item.deadline },
-            false => Effect::Remove { database, key },
-        });
-        self.detail(Detail::Skip);
-        if self.is_reported(database, key) {
-            self.report_expiry(database, key, item, self.time);
         }
     }
 

@@ -56,6 +56,8 @@ pub(super) struct Meter {
     stop: Cell<Option<Stop>>,
     /// See [`WriteBatch::allow_memory`].
     allows_memory: bool,
+    /// See [`WriteBatch::note_no_room`].
+    has_no_room: Cell<bool>,
     /// See [`WriteBatch::allow_effects`].
     allows_effects: bool,
     /// See [`WriteBatch::allow_payload`].
@@ -212,6 +214,19 @@ impl WriteBatch<'_> {
     /// Returns why the entry was stopped, and lets it go on.
     pub fn take_stop(&self) -> Option<Stop> {
         self.meter.stop.take()
+    }
+
+    /// Notes that a command fails for lack of memory, with an error of its own. The executor then
+    /// removes expired keys, evicts none, and executes the command again.
+    #[cold]
+    pub(crate) fn note_no_room(&self) {
+        self.meter.has_no_room.set(true);
+    }
+
+    /// Whether a command has failed for lack of memory, with an error of its own.
+    #[inline]
+    pub fn has_no_room(&self) -> bool {
+        self.meter.has_no_room.get()
     }
 
     /// Lets commands add data beyond `max_memory`, or ends that. The entry may still add no more

@@ -80,7 +80,7 @@ impl WriteBatch<'_> {
     fn verdict_of_absent(&self, database: u8, key: &[u8], since: u64) -> Verdict {
         let pending = self
             .pending()
-            .and_then(|pending| pending.newest_sealed(database, key.into()))
+            .and_then(|pending| pending.newest_write(database, key.into()))
             .map(|it| it.index());
         // It has expired, or a pending entry removes it.
         let stored = self.stored(database, key.into()).map(|(written, _)| written);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use fiber_runtime::sim::SplitMix64;
 use moon_testkit::effort::few_or_all;
 use raft_core::replica::StateMachine;
@@ -9,6 +10,7 @@ use raft_core::replica::StateMachine;
 use super::Driver;
 use super::programs::START;
 use super::work::each;
+use crate::keyspace::{Bounds, Pending, WriteBatch};
 
 /// The keys that the store has in memory, also expired ones, with their deadlines.
 #[derive(Default)]
@@ -174,4 +176,55 @@ fn samples_find_each_of_few_expiring_keys_about_as_often() {
     }
     assert_eq!(counts.len(), 300);
     assert!(counts.values().all(|count| (100..400).contains(count)), "{:?}", counts.values());
+}
+
+#[test]
+fn a_key_that_is_named_while_an_earlier_entry_removes_it_counts_as_free_once() {
+    const NOW: u64 = START + 1000;
+    let mut driver = Driver::new();
+    driver.effects(START, &format!("MSET {}", each(100, "lasting# v")));
+    let lasting_bytes = driver.machine.store().view().memory_bytes();
+    expire_all(&mut driver, 1000, NOW);
+    let bounds = Bounds { memory_bytes: 1, ..Bounds::WIDEST };
+    let mut pending = Pending::default();
+    let mut entry = Vec::new();
+    let mut log = Vec::new();
+
+    let (pin, summary) = driver.machine.store().view().pin_with_summary();
+    let mut batch =
+        WriteBatch::for_reads(&pin, &summary, NOW, bounds).for_writes(&mut pending, &mut entry, START);
+    batch.allow_expiries(usize::MAX);
+    for (index, names) in (driver.index + 1..).zip([false, true]) {
+        batch.begin(index);
+        batch.log_time();
+        assert!(!names || batch.free_expired(usize::MAX));
+        log.push(Bytes::copy_from_slice(batch.entry().unwrap()));
+        batch.seal();
+    }
+    drop(batch);
+
+    for applied in log {
+        driver.apply(applied);
+        let (pin, summary) = driver.machine.store().view().pin_with_summary();
+        let batch =
+            WriteBatch::for_reads(&pin, &summary, NOW, bounds).for_writes(&mut pending, &mut entry, NOW);
+        assert_eq!(batch.excess_bytes(1), lasting_bytes);
+    }
+    assert_eq!(driver.machine.summary().keys, 100);
+}
+
+#[test]
+fn a_batch_is_outdated_when_apply_has_removed_expired_keys_that_it_counts() {
+    const NOW: u64 = START + 1000;
+    let mut driver = Driver::new();
+    expire_all(&mut driver, 10, NOW);
+    let (pin, summary) = driver.machine.store().view().pin_with_summary();
+    driver.log_time(NOW);
+    let mut pending = Pending::default();
+    let mut entry = Vec::new();
+    let batch = WriteBatch::for_reads(&pin, &summary, NOW, Bounds::WIDEST);
+    let mut batch = batch.for_writes(&mut pending, &mut entry, NOW);
+    batch.allow_expiries(usize::MAX);
+    batch.begin(driver.index + 1);
+    assert!(!batch.free_expired(usize::MAX) && batch.may_have_expired());
 }

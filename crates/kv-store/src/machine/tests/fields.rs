@@ -76,3 +76,14 @@ fn masked_fields_are_no_part_of_the_state() {
         }
     }
 }
+
+#[test]
+fn masked_fields_count_as_free_and_leave_as_fast_as_new_data_comes() {
+    let mut driver = with_hash();
+    let full_bytes = driver.machine.store().view().memory_bytes();
+    driver.effects(DEADLINE, "PING");
+    let bytes = driver.machine.store().view().memory_bytes();
+    assert!(bytes < full_bytes / 50, "{bytes} of {full_bytes} bytes");
+    driver.effects(DEADLINE, &format!("HSETEX other PX 1000 FIELDS {FIELDS} {}", each(FIELDS, "f# v")));
+    assert_eq!(masked_fields(&driver), 0);
+}

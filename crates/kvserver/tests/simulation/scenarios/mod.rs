@@ -10,6 +10,7 @@ mod cross_slot;
 mod deadlines;
 mod differences;
 mod emptied;
+mod expiry;
 mod following;
 mod forwarding;
 mod greedy;
