@@ -116,12 +116,19 @@ impl MemoryLimit {
         self.refused_at.lock(|at| *at).is_some_and(|at| time::now() < at + REFUSAL_TIME)
     }
 
-    /// Whether there is no room for a further key, and none is made.
+    /// Whether there is no room for a further key, and none is made by eviction or by the keys
+    /// that have expired until `now`.
     #[inline]
-    pub fn is_full(&self) -> bool {
+    pub fn is_full(&self, now: impl FnOnce() -> u64) -> bool {
         let most = self.enforced_limit();
-        most > 0
-            && self.store.view().memory_bytes() + DatabaseCounts::KEY_BYTES > most
-            && self.policy().is_none()
+        let is_over = |used: u64| used + DatabaseCounts::KEY_BYTES > most;
+        if most == 0 || !is_over(self.store.view().memory_bytes()) || self.policy().is_some() {
+            return false;
+        }
+        // The memory and the deadlines must be those of one revision.
+        let summary = self.store.summary();
+        is_over(summary.databases.iter().map(DatabaseCounts::memory_bytes).sum())
+            && !summary.has_ended
+            && summary.next_deadline > now()
     }
 }

@@ -100,7 +100,7 @@ impl Administer for Api {
 
     fn refusal_to_queue(&self) -> Option<&'static str> {
         // With shards, the transaction may be for another shard, whose memory need not be full.
-        let is_full = self.group.memory.is_full() && self.group.leads();
+        let is_full = self.group.memory.is_full(|| self.group.stamp()) && self.group.leads();
         (is_full && self.group.store.routes().is_none()).then_some(OUT_OF_MEMORY)
     }
 
