@@ -123,7 +123,8 @@ pub enum ClerkError {
         /// The error of the last attempt.
         reason: String,
     },
-    /// The deadline passed and the write may have had its effect, or may still have it.
+    /// The deadline passed and the write may have had its effect. Unless it is in the leader's log
+    /// by the deadline, it never has one.
     #[error("outcome unknown: {reason}")]
     OutcomeUnknown {
         /// The error of the last attempt.
