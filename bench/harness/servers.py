@@ -289,7 +289,7 @@ class Sharded(Server):
 
     def __init__(self, session: Session, count: int, nodes: int, *settings: str, rebalance: bool = True) -> None:
         super().__init__(session, f"{count} shards")
-        common = (f"cluster_port_offset={PORT_OFFSET}", "request_timeout_ms=60000", *settings)
+        common = (f"cluster_port_offset={PORT_OFFSET}", "request_timeout_ms=60000", "split_requests=on", *settings)
         self.shards = [Kvserver(session, nodes, f"cluster=shard-{id}", *common) for id in range(count)]
         self.rebalance = rebalance
         self.running = contextlib.ExitStack()
@@ -303,7 +303,7 @@ class Sharded(Server):
             self.nodes += self.running.enter_context(shard).nodes
         first, *others = self.shards
         if others:
-            first.shard_command("enable")
+            first.shard_command("enable", "--force")
             for shard in others:
                 first.shard_command("add", shard.peer_ports())
             if self.rebalance:

@@ -111,7 +111,7 @@ class Cluster(Nodes):
 
     def __init__(self, program: Path, folder: Path, size: int) -> None:
         folder.mkdir()
-        settings = {"cluster": folder.name, "workers": size // 2 + 1, "log_level": "error", "election_ms": 3000}
+        settings = {"cluster": folder.name, "workers": size // 2 + 1, "log_level": "error", "election_ms": 3000, "split_requests": "on"}
         super().__init__(program, folder, free_addresses(size), settings | {"request_timeout_ms": TIMEOUT_S * 1000})
         self.ports = [address.resp for address in self.addresses.values()]
 

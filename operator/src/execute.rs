@@ -50,7 +50,11 @@ pub async fn execute(
         Action::Promote(id, node) => kvctl(id, format!("member promote {node}")).await,
         Action::Demote(id, node) => kvctl(id, format!("member demote {node}")).await,
         Action::RemoveMember(id, node) => kvctl(id, format!("member remove {node}")).await,
-        Action::EnableSharding => kvctl(0, "shard enable".to_owned()).await,
+        // The plan has checked its record, which outlasts the restarts that make a node refuse.
+        Action::EnableSharding => match kvctl(0, "shard enable".to_owned()).await {
+            Ok(()) => Ok(()),
+            Err(_) => kvctl(0, "shard enable --force".to_owned()).await,
+        },
         Action::AddShard(id) => kvctl(0, format!("shard add {}", endpoints(id))).await,
         Action::Rebalance => kvctl(0, "shard rebalance --no-wait".to_owned()).await,
         Action::DrainShard(_, store_id) => kvctl(0, format!("shard remove {store_id} --no-wait")).await,

@@ -142,7 +142,7 @@ pub struct Spec {
     /// Scaling with the load.
     pub autoscaling: Option<Autoscaling>,
     /// With true, sharding is turned on for good, and transactions and scripts over several slots
-    /// fail. With false it is never turned on. If it is not set, autoscaling turns sharding on only
+    /// fail. With false it is never turned on. If it is not set, more shards turn sharding on only
     /// while no client has used such commands.
     pub sharding: Option<bool>,
     /// The longest time that a removed shard runs on for its clients.
@@ -409,7 +409,6 @@ impl MoonCluster {
             shards: self.spec.shards,
             voters: self.spec.voters,
             replicas: self.spec.read_replicas,
-            is_scaled_by_program: self.is_scaled_by_program(),
             sharding: self.spec.sharding,
             restore: self.spec.restore.as_ref().map(Restore::identity),
             capacity,
@@ -418,15 +417,6 @@ impl MoonCluster {
             accepted_number: self.annotations().get(ACCEPT_NUMBER).cloned(),
             autoscaling: self.spec.autoscaling.as_ref().map(Autoscaling::rules).unwrap_or_default(),
         }
-    }
-
-    /// Whether `shards` was last set through the scale subresource, and not by `kubectl`.
-    fn is_scaled_by_program(&self) -> bool {
-        self.managed_fields().iter().any(|entry| {
-            entry.subresource.as_deref() == Some("scale")
-                && entry.fields_v1.as_ref().is_some_and(|it| it.0.pointer("/f:spec/f:shards").is_some())
-                && !entry.manager.as_ref().is_some_and(|name| name.starts_with("kubectl"))
-        })
     }
 }
 

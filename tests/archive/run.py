@@ -110,8 +110,8 @@ def disaster(machine: Machine, s3: Seaweed) -> None:
     # These names come before those of the archive, which is then on the second page of a list.
     for number in range(1000):
         s3.request("PUT", f"{prefix}/-{number}")
-    moon = Moon(machine, nodes=3, settings=f"archive={url}\n")
-    second = Moon(machine, settings=f"archive={url}\ncluster=second\n")
+    moon = Moon(machine, nodes=3, settings=f"archive={url}\nsplit_requests=on\n")
+    second = Moon(machine, settings=f"archive={url}\ncluster=second\nsplit_requests=on\n")
     moon.kvctl("shard", "enable")
     moon.kvctl("shard", "add", f"{HOST}:{second.ports[0] - 10}")
     moon.kvctl("shard", "move", "0-4000", "--to", 1)

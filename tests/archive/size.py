@@ -101,7 +101,7 @@ def begin(machine: Machine, shards: int) -> dict[str, bytes]:
     root = machine.directory / "archive"
     first, *others = (Moon(machine, settings=f"archive={root}\ncluster=c{shard}\n") for shard in range(shards))
     if others:
-        first.kvctl("shard", "enable")
+        first.kvctl("shard", "enable", "--force")
     for other in others:
         first.kvctl("shard", "add", f"{HOST}:{other.ports[0] - 10}")
     first.client()("SET", "key", "value")

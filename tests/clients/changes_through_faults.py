@@ -141,7 +141,7 @@ def inject_faults() -> None:
         start_node(0, node)
         await_writes()
     await_nodes()
-    kvctl("shard", "enable")
+    kvctl("shard", "enable", "--force")
     kvctl("shard", "add", "127.0.0.1:21923")
     kvctl("shard", "rebalance")
     await_writes()

@@ -144,6 +144,8 @@ class Moon(Nodes):
         self.ports = [first + 10 + id for id in range(nodes)]
         addresses = {id: Address(first + id, port, ip=HOST) for id, port in enumerate(self.ports)}
         lines = [f"password={password}" if password else "", "strict_ports=on", "cluster_port_offset=10", "protected_mode=off", settings]
+        # The random writes and the comparisons use keys of several slots.
+        lines += ["split_requests=on"] if shards else []
         folder = machine.directory / str(first)
         folder.mkdir()
         super().__init__(Path(machine.kvserver), folder, addresses, settings_of(*lines))

@@ -140,7 +140,7 @@ impl Trends {
         }
         let pressure = loads.zip(rules.shards).and_then(|(loads, rule)| on_shards(loads, rule));
         let is_first_growth = !is_sharded && matches!(pressure, Some(Pressure::Grow(_)));
-        let refusal = guards::against_sharding(facts, true).filter(|_| is_first_growth);
+        let refusal = guards::against_sharding(facts).filter(|_| is_first_growth);
         self.shards.update(refusal.map(Pressure::Limited).or(pressure), now);
         let on_replicas =
             |(loads, rule)| on_replicas(loads, rule, facts.wish.voters, facts.wanted_replicas());

@@ -37,7 +37,8 @@ pub(crate) fn note_cross_slot_commands(facts: Facts<'_>) -> Option<Step> {
     if !is_new || facts.map()?.is_enabled {
         return None;
     }
-    let message = "clients use commands over several slots, so only you can turn sharding on".to_owned();
+    let message =
+        "clients use commands over several slots, so only `sharding: true` turns sharding on".to_owned();
     facts.change("CrossSlotCommands", message, |record| record.has_cross_slot_commands = true)
 }
 
@@ -46,10 +47,10 @@ fn has_cross_slot_commands(facts: Facts<'_>) -> bool {
 }
 
 /// Says why sharding must not be turned on, if it must not.
-pub(crate) fn against_sharding(facts: Facts<'_>, is_automatic: bool) -> Option<Cause> {
+pub(crate) fn against_sharding(facts: Facts<'_>) -> Option<Cause> {
     let (reason, why) = match facts.wish.sharding {
         Some(false) => ("ShardingForbidden", "the spec has `sharding: false`"),
-        None if is_automatic && has_cross_slot_commands(facts) => (
+        None if has_cross_slot_commands(facts) => (
             "CrossSlotCommands",
             "clients have used commands over several slots (kv_cross_slot_commands_total), which would get \
              CROSSSLOT for good",
@@ -66,13 +67,12 @@ pub(crate) fn against_sharding(facts: Facts<'_>, is_automatic: bool) -> Option<C
 
 /// Turns sharding on, unless that is held back.
 pub(crate) fn enable_sharding(facts: Facts<'_>) -> Option<Step> {
-    let is_automatic = facts.wish.is_scaled_by_program || facts.wish.shards == 1;
-    if let Some(cause) = against_sharding(facts, is_automatic) {
+    if let Some(cause) = against_sharding(facts) {
         return Some(Step::Hold(cause));
     }
     // Each node counts the commands of its own clients.
     let is_counted = facts.shards().all(|(_, entry, shard)| (0..entry.size).all(|node| shard.is_ready(node)));
-    if !facts.is_settled() || is_automatic && facts.wish.sharding.is_none() && !is_counted {
+    if !facts.is_settled() || facts.wish.sharding.is_none() && !is_counted {
         return wait(0, "waiting for its nodes before sharding is turned on");
     }
     act(Action::EnableSharding)

@@ -36,8 +36,6 @@ pub struct Wish {
     pub voters: u32,
     /// Learners of each shard. With autoscaling it is the number to begin with.
     pub replicas: u32,
-    /// Whether a program, such as a HorizontalPodAutoscaler, has set `shards`.
-    pub is_scaled_by_program: bool,
     /// Whether sharding is asked for, or forbidden.
     pub sharding: Option<bool>,
     /// The identity of the backup whose keys a new cluster gets before it serves clients.

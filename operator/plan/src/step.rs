@@ -61,7 +61,7 @@ pub enum Action {
     Demote(ShardId, NodeId),
     /// `kvctl member remove`.
     RemoveMember(ShardId, NodeId),
-    /// `kvctl shard enable`.
+    /// `kvctl shard enable`, if need be with `--force`: the operator has made the check itself.
     EnableSharding,
     /// `kvctl shard add`.
     AddShard(ShardId),

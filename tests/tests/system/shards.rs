@@ -33,7 +33,7 @@ impl Shards {
     /// Shard 0 has all slots.
     fn joined(count: usize, options: Options) -> Shards {
         let shards = Shards::start(count, options);
-        shards.kvctl("enable");
+        shards.kvctl("enable --force");
         (1..count).for_each(|shard| drop(shards.add(shard)));
         shards
     }
@@ -139,12 +139,17 @@ fn a_cluster_counts_crossslot_first_and_becomes_shard_0_in_place() {
         ],
     );
     let metrics = http::get(shards.0[0].addresses(0).http, "/metrics", TIMEOUT).unwrap().1;
-    assert!(metrics.contains("\nkv_cross_slot_commands_total 2\n"));
+    assert!(metrics.contains("\nkv_cross_slot_commands_total 4\n"));
     assert!(Client::new(shards.cluster_address(0), TIMEOUT).call(&["PING"]).is_err());
-    shards.kvctl("enable");
+    shards.kvctl("enable --force");
     expect(
         &mut client,
-        &["MGET a b => 1 2", "DBSIZE => 2", "MSETNX a 1 b 2 => CROSSSLOT...", "SWAPDB 0 1 => ERR..."],
+        &[
+            "MGET a b => CROSSSLOT...",
+            "DBSIZE => 2",
+            "MSETNX a 1 b 2 => CROSSSLOT...",
+            "SWAPDB 0 1 => ERR...",
+        ],
     );
     assert!(call(&mut shards.cluster(0), "INFO cluster").contains("cluster_enabled:1"));
     assert!(call(&mut client, "INFO cluster").contains("cluster_enabled:0"));
@@ -176,7 +181,7 @@ fn a_backup_is_restored_into_any_number_of_shards() {
     expect(&mut client, &["ACL SETUSER ann on >secret => OK", "SELECT 3 => OK", "RPUSH a 1 2 => 2"]);
     assert_eq!(kvctl(&plain, "backup plain"), "301");
 
-    clusters.kvctl("enable");
+    clusters.kvctl("enable --force");
     clusters.add(1);
     // Each shard can hold half of the keys, and none all of them.
     expect(&mut clusters.plain(0), &["CONFIG SET maxmemory 250000 => OK"]);
@@ -211,8 +216,9 @@ fn a_backup_is_restored_into_any_number_of_shards() {
 }
 
 #[test]
-fn the_plain_port_answers_for_all_shards() {
-    let shards = Shards::two();
+fn the_plain_port_answers_for_all_shards_and_may_split_requests() {
+    let shards = Shards::joined(2, Options::nodes(1).set("split_requests", "on"));
+    shards.kvctl("move 15495 --to 1");
     let mut client = shards.plain(1);
     #[rustfmt::skip]
     expect(&mut client, &[
@@ -282,7 +288,8 @@ fn the_cluster_port_answers_for_its_shard_and_names_the_owner_of_other_slots() {
 
 #[test]
 fn all_types_move_with_their_expiry_while_large_values_change() {
-    let shards = Shards::joined(2, Options::nodes(1));
+    // `DBSIZE` and `KEYS` run beside a writer.
+    let shards = Shards::joined(2, Options::nodes(1).set("split_requests", "on"));
     let mut client = shards.plain(0);
     #[rustfmt::skip]
     let small = [
@@ -344,7 +351,7 @@ fn all_types_move_with_their_expiry_while_large_values_change() {
 #[test]
 fn users_functions_scripts_and_settings_hold_in_all_shards_and_in_new_ones() {
     let shards = Shards::start(3, Options::nodes(1));
-    shards.kvctl("enable");
+    shards.kvctl("enable --force");
     shards.add(1);
     let mut client = shards.plain(1);
     let library = "#!lua name=lib\nredis.register_function('read', function(keys) return redis.call('get', keys[1]) end)";
@@ -471,7 +478,7 @@ fn the_retry_of_a_shared_change_is_not_acknowledged_before_all_shards_have_it() 
 fn a_node_that_has_lost_its_disk_does_not_take_its_shard_for_the_cluster() {
     let mut shards = Shards::joined(2, Options::nodes(3));
     shards.kvctl("move 15495 --to 1");
-    expect(&mut shards.plain(0), &["MSET a 1 b 2 => OK"]);
+    expect(&mut shards.plain(0), &["SET a 1 => OK", "SET b 2 => OK"]);
     let cluster = &mut shards.0[1];
     let node = (wait_for("a leader", TIMEOUT, || cluster.leader()) + 1) % 3;
     cluster.kill(node);
@@ -485,7 +492,8 @@ fn a_node_that_has_lost_its_disk_does_not_take_its_shard_for_the_cluster() {
 
 #[test]
 fn a_full_target_keeps_the_slots_at_their_source_and_says_why() {
-    let shards = Shards::joined(2, Options::nodes(1).set("max_memory", "1MiB"));
+    // `DBSIZE` runs beside the attempts to move.
+    let shards = Shards::joined(2, Options::nodes(1).set("max_memory", "1MiB").set("split_requests", "on"));
     shards.kvctl("move 15495 --to 1");
     let mut client = shards.plain(0);
     let fill = (0..7).flat_map(|number| ["a", "b"].map(|tag| format!("SETRANGE {{{tag}}}{number} 100000 x")));
@@ -510,7 +518,7 @@ fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_lead
     let mut client = shards.plain(0);
     let writes = (0..3000).map(|number| format!("SET key{number} {number:0100}"));
     assert!(pipeline(&mut client, writes).iter().all(Reply::is_ok));
-    shards.kvctl("enable");
+    shards.kvctl("enable --force");
     (1..4).for_each(|shard| drop(shards.add(shard)));
     let (is_done, written) = (AtomicBool::new(false), AtomicU64::new(0));
     let write = |writer: u64| {

@@ -59,7 +59,7 @@ fn kvctl_answers_alike_in_every_database_and_with_shards() {
     let conf = std::fs::read_to_string(second.conf()).unwrap();
     let address = format!("127.0.0.1:{}", conf.lines().find_map(|it| it.strip_prefix("node0port=")).unwrap());
     assert_fails(&second.kvctl(&["health", "--wait", "30s"]), 0, "healthy");
-    for arguments in [&["enable"][..], &["add", &address], &["rebalance"]] {
+    for arguments in [&["enable", "--force"][..], &["add", &address], &["rebalance"]] {
         assert_fails(&fixture.kvctl(&[&["--timeout-ms", "30000", "shard"], arguments].concat()), 0, "");
     }
     assert_eq!(session("15"), expected);

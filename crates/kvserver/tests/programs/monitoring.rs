@@ -35,7 +35,7 @@ pub(super) fn metrics() -> String {
         let output = kvctl.args(["-e", &format!("127.0.0.1:{port}"), "get", "ready"]).output().unwrap();
         assert!(output.status.success(), "{}", text(&output));
         assert_eq!(redis(resp, "SET a 1"), "+OK");
-        assert_eq!(redis(resp, "MGET a b"), "*2");
+        assert!(redis(resp, "MGET a b").starts_with("-CROSSSLOT"));
     }
     http_get(http, "/metrics") + &http_get(other_http, "/metrics")
 }

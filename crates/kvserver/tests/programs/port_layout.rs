@@ -51,7 +51,7 @@ fn shards_keep_their_addresses_when_their_file_gets_strict_ports() {
         (cluster, output.seen)
     };
     let (mut cluster, _) = start();
-    assert_eq!(ask(&format!("{host}:11110"), "MSET a 1 b 2"), "+OK\r\n");
+    assert_eq!(ask(&format!("{host}:11110"), "SET a 1\r\nSET b 2"), "+OK\r\n+OK\r\n");
     cluster.signal("TERM");
     assert!(cluster.wait_for_end().success());
 
@@ -59,7 +59,7 @@ fn shards_keep_their_addresses_when_their_file_gets_strict_ports() {
     let added = "strict_ports=on\nsentinel_port_offset=100\nreplica_port_offset=200\n";
     std::fs::write(fixture.conf(), lines + added).unwrap();
     let (_cluster, output) = start();
-    assert_eq!(ask(&format!("{host}:11110"), "EXISTS a b"), ":2\r\n");
+    assert_eq!(ask(&format!("{host}:11110"), "EXISTS a\r\nEXISTS b"), ":1\r\n:1\r\n");
     for (title, expected) in [
         ("Cluster ports:", "mode:cluster"),
         ("Sentinel ports:", "mode:sentinel"),

@@ -92,6 +92,9 @@ fn a_cluster_gets_a_shard_and_loses_it_again() {
     let plan = printed(&first, "shard enable --dry-run");
     assert!(!plan.contains("no answer") && !plan.contains("has no leader"), "{plan}");
     assert_eq!(reported(&first, "shard list")["enabled"], false);
+    printed(&first, "shard enable");
+    let plan = printed(&first, &format!("{add} --dry-run"));
+    assert!(!plan.contains("no answer") && !plan.contains("no leader"), "{plan}");
     for _ in 0..2 {
         printed(&first, "shard enable");
         printed(&first, &add);
@@ -119,6 +122,26 @@ fn a_cluster_gets_a_shard_and_loses_it_again() {
         let report = reported(fixture, "shard remove 1");
         assert_eq!((column(&report, "slots"), column(&report, "keys")), (json!(["0-16383"]), json!([100])));
     }
+}
+
+#[test]
+fn enable_and_its_dry_run_fail_beside_requests_that_shards_would_break() {
+    let host = own_host();
+    let fixture = fixture_at(&host, 1, "");
+    let check =
+        |arguments: &[&str]| text(&fixture.kvserver(&[&["check"], arguments].concat()).output().unwrap());
+    assert!(!check(&[]).contains("set split_requests=on"));
+    let _node = start_node(&fixture);
+    let mset = || ask(&format!("{host}:11010"), "MSET a 1 b 2");
+    assert_eq!(mset(), "+OK\r\n");
+    assert_fails(&fixture.kvctl(&["shard", "enable", "--dry-run"]), 1, "mset: ");
+    assert_fails(&fixture.kvctl(&["shard", "enable"]), 1, "mset: ");
+    printed(&fixture, "shard enable --force --dry-run");
+    assert_eq!(mset(), "+OK\r\n");
+    printed(&fixture, "shard enable --force");
+    assert!(mset().starts_with("-CROSSSLOT"));
+    assert!(check(&[]).contains("set split_requests=on"));
+    assert!(!check(&["--set", "split_requests=on"]).contains("set split_requests=on"));
 }
 
 #[test]

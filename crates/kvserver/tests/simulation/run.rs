@@ -48,6 +48,9 @@ const MISHAP_PERIOD: u64 = 12;
 /// The period, in seeds, of runs whose shards have a witness.
 const WITNESS_PERIOD: u64 = 3;
 
+/// One of this many seeds has `split_requests=on`.
+const SPLIT_PERIOD: u64 = 3;
+
 /// Whether the ports have one identity each, for one seed after the other.
 const STRICT_PORTS: [bool; 5] = [true, false, true, true, false];
 
@@ -194,6 +197,9 @@ fn start(seed: u64, archives: bool, size: Size) -> Run {
     let has_strict_ports = STRICT_PORTS[seed as usize % STRICT_PORTS.len()];
     if has_strict_ports {
         settings.push("strict_ports=on sentinel_port_offset=100 replica_port_offset=200".to_owned());
+    }
+    if seed.is_multiple_of(SPLIT_PERIOD) {
+        settings.push("split_requests=on".to_owned());
     }
     if has_password(seed) {
         settings.push("cluster_secret=a-secret-of-the-nodes".to_owned());

@@ -25,7 +25,6 @@ fn random_wish(random: &mut Rng) -> Wish {
         voters: [1, 3, 3, 5][random.usize(..4)],
         replicas: random.u32(0..=2),
         restore: (random.u8(..4) == 0).then(|| "monday".to_owned()),
-        is_scaled_by_program: random.bool(),
         sharding: [None, None, None, Some(true), Some(true), Some(false)][random.usize(..6)],
         capacity: (random.u8(..4) == 0).then(|| random.u64(..1000)),
         drain_limit: Duration::from_secs(5),

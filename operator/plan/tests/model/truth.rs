@@ -138,13 +138,13 @@ fn autoscaling_turns_sharding_on_beside_cross_slot_commands_only_if_that_is_allo
 }
 
 #[test]
-fn a_person_may_turn_sharding_on_beside_cross_slot_commands_and_an_hpa_may_not() {
+fn more_shards_turn_sharding_on_beside_cross_slot_commands_only_if_that_is_allowed() {
     let mut world = running(three_voters());
     world.demand.is_cross_slot = true;
-    (world.wish.shards, world.wish.is_scaled_by_program) = (2, true);
+    world.wish.shards = 2;
     pass(&mut world, 30);
     assert_eq!(held_for(&world), "CrossSlotCommands");
-    world.wish.is_scaled_by_program = false;
+    world.wish.sharding = Some(true);
     world.settle();
 }
 

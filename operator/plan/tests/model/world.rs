@@ -600,8 +600,7 @@ impl World {
                 self.record = record;
             }
             Action::EnableSharding => {
-                let is_asked_for = self.wish.shards > 1 && !self.wish.is_scaled_by_program;
-                let is_allowed = self.wish.sharding.unwrap_or(is_asked_for || !self.demand.is_cross_slot);
+                let is_allowed = self.wish.sharding.unwrap_or(!self.demand.is_cross_slot);
                 assert!(is_allowed || self.map.is_enabled, "sharding breaks the clients");
                 self.map.is_enabled = true;
             }

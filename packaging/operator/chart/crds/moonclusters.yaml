@@ -3277,7 +3277,7 @@ spec:
               sharding:
                 description: |-
                   With true, sharding is turned on for good, and transactions and scripts over several slots
-                  fail. With false it is never turned on. If it is not set, autoscaling turns sharding on only
+                  fail. With false it is never turned on. If it is not set, more shards turn sharding on only
                   while no client has used such commands.
                 nullable: true
                 type: boolean

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_node::group::{Answers, RequestOptions};
+use kv_node::shards::{Port, is_refused_by_shards};
 use kv_node::traces::{Traces, names};
 use kv_process::metrics::Sample;
 use kv_protocol::command::{Error, Program, ReadMode, Reply};
@@ -339,11 +340,24 @@ impl ClientConnection<'_> {
             answers.iter_mut().flatten().for_each(Reply::release);
         }
         sent?;
+        // The router executes nothing after such a refusal, so it is the last answer.
+        if is_refused_by_shards(&answers[count - 1]) {
+            self.note_refusal_by_shards();
+        }
         if first + count == planned.len() {
             planned.clear();
         }
         planned.is_late = took.nanos >= LATE.as_nanos() as u64;
         Ok(count)
+    }
+
+    /// Refuses the rest of the pipeline, which may rely on a request that one Redis would execute.
+    #[cold]
+    pub(super) fn note_refusal_by_shards(&mut self) {
+        let node = &self.server.node;
+        if self.port == Port::Plain && !node.settings().split_requests && node.routes().is_some() {
+            self.session.pipeline.fail();
+        }
     }
 
     /// Errors stay, because their codes depend on the rest of the pipeline.

@@ -128,6 +128,7 @@ impl ClientConnection<'_> {
             Some(Route::Slot(slot)) if self.port == Port::Plain => Some(slot),
             Some(Route::Refused) => {
                 self.output.error(CROSS_SLOT);
+                self.note_refusal_by_shards();
                 return Ok(());
             }
             _ => None,

@@ -26,8 +26,10 @@ use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
 use kv_config::Config;
 use kv_config::{ConfigError, ENVIRONMENT_PREFIX, MAX_NODE_ID, quote, reference_for};
 use kv_node::auth::certificates;
+use kv_node::storage::directory;
 use kvserver::daemon;
 use kvserver::redis_server;
+use raft_core::core::NodeId;
 use raft_core::members::Occasion;
 
 /// With the allocator of glibc, writes of many clients take a quarter more CPU time.
@@ -38,6 +40,13 @@ static ALLOCATOR: kv_alloc::Allocator = kv_alloc::Allocator;
 const STRICT_PORTS_ADVICE: &str = "strict_ports is off, so clients that detect the kind of server, such as \
     rueidis, take the Redis port for a cluster. Set strict_ports=on, sentinel_port_offset=100 and \
     replica_port_offset=200. Cluster and Sentinel clients then need their own ports: see docs/operate/upgrading.md";
+
+/// What `kvserver check` says about a store without `split_requests`. Only its log shows whether it
+/// has shards, and a running node has locked that.
+const SPLIT_ADVICE: &str = "if this store has shards, MGET, MSET, DEL and similar commands over several slots and \
+    flushes get CROSSSLOT, which 0.7.0 executed in parts. To keep that, set split_requests=on. 0.7.0 refuses the \
+    key, so add it to the file of each node when you restart that node with this release, or set \
+    KVSERVER_SPLIT_REQUESTS=on in advance: see docs/operate/upgrading.md";
 
 #[derive(Parser)]
 #[command(
@@ -331,6 +340,12 @@ fn check(settings: &SettingArguments) -> Result<(), String> {
     config.check_ports()?;
     if !config.settings.strict_ports && config.nodes.values().any(|node| node.resp.is_some()) {
         say!("kvserver: note: {STRICT_PORTS_ADVICE}");
+    }
+    let has_run = |id: &u64| directory::path(&config.settings.data, NodeId(*id)).exists();
+    if !config.settings.split_requests
+        && config.nodes.iter().any(|(id, node)| node.resp.is_some() && has_run(id))
+    {
+        say!("kvserver: note: {SPLIT_ADVICE}");
     }
     for remark in certificates::check_certificates(&config).map_err(|error| error.to_string())? {
         say!("kvserver: note: {remark}");

@@ -235,7 +235,7 @@ fn writes_over_several_slots_are_counted_beforehand_and_then_refused() {
         sharded.0[0].node(0).metrics(&mut metrics);
         assert!(metrics.contains("\nkv_cross_slot_commands_total 3\n"), "{metrics}");
 
-        sharded.request(&ReshardRequest::Enable);
+        sharded.request(&ReshardRequest::ForceEnable);
         let refusal = Err(ClerkError::Invalid { message: CROSS_SLOT.to_owned() });
         assert_eq!(put_both(["c", "d"]), [refusal.clone(), refusal.clone(), refusal]);
         assert_eq!(put_both(["{c}1", "{c}2"]), [Ok(()), Ok(()), Ok(())]);

@@ -158,7 +158,7 @@ fn cache(cluster: &Cluster, receiver: Client) -> (Client, Client) {
 
 #[test]
 fn invalidations_reach_a_receiver_at_another_node_until_it_leaves() {
-    scenario(two_shards(), |cluster| {
+    scenario(Layout { settings: "split_requests=on".to_owned(), ..two_shards() }, |cluster| {
         // A node empties the caches when it begins to fetch the changes of another shard.
         let mut first = cluster.leader(0).connect();
         first.call("HELLO 3\nCLIENT TRACKING ON");

@@ -182,7 +182,12 @@ fn a_command_that_does_not_fit_is_refused_and_changes_nothing() {
 #[test]
 fn replies_that_fit_at_their_shards_are_refused_where_they_meet() {
     scenario(
-        Layout { shards: 2, nodes: 1, settings: format!("memory_budget={BUDGET}"), ..Layout::default() },
+        Layout {
+            shards: 2,
+            nodes: 1,
+            settings: format!("memory_budget={BUDGET} split_requests=on"),
+            ..Layout::default()
+        },
         |cluster| {
             let mut client = cluster.leader(1).connect();
             let keys = Vec::from_iter((0..20).map(|it| format!("key{it} ")));

@@ -36,12 +36,15 @@ const CHANGE_SHARED: [&str; 8] = [
 ];
 
 fn with_shards(shards: usize, nodes: u64, body: impl Fn(&Cluster) + Sync) {
-    scenario(Layout { shards, nodes, settings: "tick_ms=50".to_owned(), ..Layout::default() }, |cluster| {
-        (1..shards).for_each(|shard| cluster.move_slot(KEYS[shard], shard).unwrap());
-        cluster.await_moves();
-        time::sleep(Duration::from_secs(1));
-        body(cluster);
-    });
+    scenario(
+        Layout { shards, nodes, settings: "tick_ms=50 split_requests=on".to_owned(), ..Layout::default() },
+        |cluster| {
+            (1..shards).for_each(|shard| cluster.move_slot(KEYS[shard], shard).unwrap());
+            cluster.await_moves();
+            time::sleep(Duration::from_secs(1));
+            body(cluster);
+        },
+    );
 }
 
 #[track_caller]

@@ -11,7 +11,7 @@ use super::scenario;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout};
 use crate::draw::{below, one_in, pick};
-use crate::machine::Machine;
+use crate::machine::{Machine, RESP_PORT};
 use crate::{pace, trace};
 
 const EARLY: &str = "a job has early reads";
@@ -47,7 +47,9 @@ fn at_each_node(shards: usize, body: impl Fn(&Cluster, &Arc<Machine>) + Sync) {
         network::set_splits(false);
         let others = (1..shards).map(|shard| cluster.leader(shard));
         for node in [cluster.leader(0), cluster.followers(0).remove(0)].into_iter().chain(others) {
-            node.connect().call("FLUSHALL");
+            // Shard 0 has all keys, and with shards only its cluster port flushes them.
+            let port = if shards == 1 { RESP_PORT } else { RESP_PORT + 10_000 };
+            assert_eq!(Client::connect_to(&cluster.leader(0), port).unwrap().call("FLUSHALL").text(), "OK");
             body(cluster, &node);
         }
     });

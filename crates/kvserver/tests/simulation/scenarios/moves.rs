@@ -79,7 +79,7 @@ fn fill(client: &mut Client, tag: &str, keys: usize) {
 }
 
 /// Runs `client` beside `operator`. It gets a function that says whether that still runs.
-fn during(operator: impl Fn() + Sync, client: impl Fn(&dyn Fn() -> bool) + Sync) {
+fn during(operator: impl Fn() + Sync, client: impl Fn(&(dyn Fn() -> bool + Sync)) + Sync) {
     let runs = AtomicBool::new(true);
     concurrently(2, |part| {
         if part == 0 {
@@ -154,7 +154,7 @@ fn shards_exchange_slots_that_fit_only_in_turns() {
 #[test]
 fn an_import_gives_way_to_the_clients_of_its_target() {
     for policy in ["noeviction", "allkeys-lru"] {
-        two_shards("max_memory=1MiB", |cluster, [mut source, mut target]| {
+        two_shards("max_memory=1MiB split_requests=on", |cluster, [mut source, mut target]| {
             source.call(&format!("CONFIG SET maxmemory-policy {policy}"));
             fill(&mut source, "a", 20);
             set_apart(cluster, 16 << 20);
@@ -251,7 +251,7 @@ fn a_move_pauses_no_request_for_more_than_100_ms_and_three_commits() {
 }
 
 #[test]
-fn writers_that_outrun_a_move_are_not_paused_for_long() {
+fn writers_that_outrun_a_move_of_several_slots_pause_only_their_own_slot() {
     two_shards("", |cluster, [mut source, _]| {
         // Each piece of a pipeline would be a batch, with a pause of its own.
         network::set_splits(false);
@@ -259,19 +259,61 @@ fn writers_that_outrun_a_move_are_not_paused_for_long() {
         set_apart(cluster, 128 << 10);
         let copies: String = (0..6).map(|key| format!("COPY a {{a}}{key} REPLACE\n")).collect();
         let operator = || {
-            cluster.move_slot("a", 1).unwrap();
-            await_problem(cluster, "faster than the target");
+            let slots = format!("{},{}", slot("a"), slot("c"));
+            cluster.change_shards(&json!({ "Move": [slots, 1] })).unwrap();
+            cluster.await_moves();
         };
         during(operator, |goes_on| {
-            let mut client = cluster.leader(0).connect();
-            while goes_on() {
-                let began = time::now();
-                assert_eq!(client.call(&copies).number(), 1);
-                assert!(time::now() - began < Duration::from_millis(100));
-                time::sleep(ROUND_TRIP);
-            }
+            concurrently(2, |part| {
+                let mut client = cluster.leader(0).connect();
+                while goes_on() {
+                    let began = time::now();
+                    assert!(client.call([copies.as_str(), "INCR c"][part]).number() > 0);
+                    let took = time::now() - began;
+                    assert!(part == 0 || took <= Duration::from_millis(100) + 3 * ROUND_TRIP, "{took:?}");
+                    time::sleep(ROUND_TRIP);
+                }
+            });
         });
-        cluster.await_moves();
+    });
+}
+
+#[test]
+fn a_move_ends_although_clients_replace_a_large_value_in_a_loop() {
+    two_shards("", |cluster, [mut source, mut target]| {
+        source.call("SETRANGE {a}model 999999 x");
+        set_apart(cluster, 256 << 10);
+        let operator = || {
+            let slots = format!("{}-{}", slot("a") - 100, slot("a") + 100);
+            let began = time::now();
+            cluster.change_shards(&json!({ "Move": [slots, 1] })).unwrap();
+            cluster.await_moves();
+            assert!(time::now() - began < Duration::from_secs(30), "{:?}", time::now() - began);
+        };
+        during(operator, |goes_on| {
+            concurrently(2, |_| {
+                let mut client = cluster.leader(0).connect();
+                while goes_on() {
+                    assert_eq!(client.call("BITOP OR a {a}model").number(), 1_000_000);
+                    time::sleep(ROUND_TRIP);
+                }
+            });
+        });
+        assert_eq!(target.call("STRLEN a").number(), 1_000_000);
+        assert_eq!(target.call("GETRANGE a -1 -1").text(), "x");
+    });
+}
+
+#[test]
+fn a_string_moves_although_its_link_needs_longer_for_it_than_a_call_may_take() {
+    two_shards("", |cluster, [mut source, mut target]| {
+        source.call("SETRANGE a 0 first\nSETRANGE a 1999996 last\nEXPIRE a 1000");
+        set_apart(cluster, 8 << 10);
+        assert!(timed_move(cluster, "a", 1) > Duration::from_secs(8));
+        assert_eq!(target.call("STRLEN a").number(), 2_000_000);
+        assert_eq!(target.call("GETRANGE a 0 4").text(), "first");
+        assert_eq!(target.call("GETRANGE a -4 -1").text(), "last");
+        assert!(target.call("TTL a").number() > 900);
     });
 }
 
@@ -319,7 +361,7 @@ fn each_expiry_is_reported_once_while_its_slot_moves_between_clocks_that_differ_
 
 #[test]
 fn dbsize_is_exact_when_imported_keys_expire() {
-    two_shards("", |cluster, [mut source, mut target]| {
+    two_shards("split_requests=on", |cluster, [mut source, mut target]| {
         set_apart(cluster, 4 << 10);
         fill(&mut source, "a", 20);
         target.call("SET b 1");

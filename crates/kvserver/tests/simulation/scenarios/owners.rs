@@ -229,7 +229,7 @@ fn a_shard_is_found_at_new_addresses() {
     scenario(single_nodes(2), |cluster| {
         let [first, second] = [0, 1].map(|shard| cluster.leader(shard));
         move_key(cluster, "second", 1);
-        first.connect().call("MSET first 0 second 1");
+        first.connect().call("SET first 0\nSET second 1");
         second.kill();
         start_alone(&second, RPC_PORT + 1, "cluster=shard1");
         assert_eq!(first_reply(&first, "GET second").text(), "1");
@@ -243,7 +243,8 @@ fn a_shard_is_found_at_new_addresses() {
         start_alone(&first, RPC_PORT, "cluster=shard0");
         let address = start_alone(&second, RPC_PORT + 2, "cluster=shard1");
         within(SETTLE_TIME, || cluster.change_shards(&json!({ "Add": [address] })));
-        assert_eq!(first_reply(&second, "MGET first second").texts(), ["0", "1"]);
+        assert_eq!(first_reply(&second, "GET first").text(), "0");
+        assert_eq!(first_reply(&second, "GET second").text(), "1");
     });
 }
 

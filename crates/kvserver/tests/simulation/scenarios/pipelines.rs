@@ -181,13 +181,16 @@ fn a_transaction_that_is_not_executed_changes_neither_the_database_nor_the_user(
 
 #[test]
 fn a_select_holds_after_a_transaction_that_has_failed_by_itself() {
-    scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {
-        cluster.move_slot("far", 1).unwrap();
-        cluster.await_moves();
-        let mut client = cluster.leader(0).connect();
-        let replies = codes(&mut client, "MULTI\nSET far 1\nSET near 1\nEXEC\nSELECT 1");
-        assert!(replies.ends_with(" -") && !replies.ends_with("- -"), "{replies}");
-        client.call("SET later 1");
-        assert_eq!(keys_in(cluster, 1), "later");
-    });
+    scenario(
+        Layout { shards: 2, settings: "split_requests=on".to_owned(), ..Layout::default() },
+        |cluster| {
+            cluster.move_slot("far", 1).unwrap();
+            cluster.await_moves();
+            let mut client = cluster.leader(0).connect();
+            let replies = codes(&mut client, "MULTI\nSET far 1\nSET near 1\nEXEC\nSELECT 1");
+            assert!(replies.ends_with(" -") && !replies.ends_with("- -"), "{replies}");
+            client.call("SET later 1");
+            assert_eq!(keys_in(cluster, 1), "later");
+        },
+    );
 }

@@ -113,8 +113,8 @@ fn thirty_two_shards_cost_what_the_manual_calculates() {
         assert!(map_bytes <= 300 * SHARDS, "{map_bytes} bytes");
 
         let mut client = nodes[SHARDS - 1].connect();
-        let pairs: String = (0..200).map(|key| format!(" key{key} 1")).collect();
-        assert_eq!(client.call(&format!("MSET{pairs}\nPUBLISH news 1\nDBSIZE")), Value::Integer(200));
+        let writes: String = (0..200).map(|key| format!("SET key{key} 1\n")).collect();
+        assert_eq!(client.call(&format!("{writes}PUBLISH news 1\nDBSIZE")), Value::Integer(200));
         assert_eq!(subscriber.reply().texts(), ["message", "news", "1"]);
     });
 }

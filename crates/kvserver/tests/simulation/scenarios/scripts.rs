@@ -20,13 +20,16 @@ const READ: &str = r#"EVAL_RO "return redis.call('GET', KEYS[1])" 1 k"#;
 /// Runs `body` with one shard and with two. Its second argument is the shard that has the key `k`.
 fn with_key(body: impl Fn(&Cluster, usize) + Sync) {
     for shard in [0, 1] {
-        scenario(Layout { shards: shard + 1, ..Layout::default() }, |cluster| {
-            if shard > 0 {
-                cluster.move_slot("k", shard).unwrap();
-                cluster.await_moves();
-            }
-            body(cluster, shard);
-        });
+        scenario(
+            Layout { shards: shard + 1, settings: "split_requests=on".to_owned(), ..Layout::default() },
+            |cluster| {
+                if shard > 0 {
+                    cluster.move_slot("k", shard).unwrap();
+                    cluster.await_moves();
+                }
+                body(cluster, shard);
+            },
+        );
     }
 }
 

@@ -44,6 +44,8 @@ fn name(number: usize) -> String {
 
 fn write(run: &Run, writes: &Spin<Writes>) {
     let mut session = Session::new(run);
+    let layout = &run.cluster.layout;
+    let may_flush = layout.shards == 1 || layout.settings.contains("split_requests=on");
     let mut ask = |request: String| session.ask(&format!("SELECT {DATABASE}\n{request}"));
     for number in (0..).take_while(|_| run.is_on()) {
         let key = name(number);
@@ -55,7 +57,7 @@ fn write(run: &Run, writes: &Spin<Writes>) {
         if let Some(old) = number.checked_sub(KEPT_PAIRS).map(name) {
             ask(format!("DEL {old} {old}-twin"));
         }
-        if one_in(60) {
+        if one_in(60) && may_flush {
             ask("FLUSHDB".to_owned());
         }
         pause(1..200);
