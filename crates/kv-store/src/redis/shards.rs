@@ -28,7 +28,7 @@ pub(super) fn rows() -> Vec<Spec> {
         own(write("shardjoin cluster shard", join)),
         own(write("shardstep step [effects...]", step)),
         own(write("shardmap [map]", map)),
-        own(read("shardslots", |batch, _| Ok(Reply::text(ownership(batch)?.served().to_string())))),
+        own(read("shardslots [REVISION]", served_slots)),
         own(read("shardkeys slot count", keys_in_slot)),
         own(read("shardsizes slots", sizes)),
         own(write("shardvitals", vitals)),
@@ -68,6 +68,17 @@ fn ownership(batch: &WriteBatch<'_>) -> Result<Ownership> {
 
 fn failure(problem: impl std::fmt::Display) -> super::ErrorReply {
     format!("ERR {problem}").into()
+}
+
+/// Returns the slots that the shard serves. With `REVISION`, a blank and its revision follow.
+fn served_slots(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let slots = ownership(batch)?.served();
+    let has_revision = !words.tail(1).is_empty();
+    Ok(Reply::text(if has_revision {
+        format!("{slots} {}", batch.seen_revision())
+    } else {
+        slots.to_string()
+    }))
 }
 
 /// Makes a cluster shard 0 with all slots, or an empty one another shard without any.

@@ -278,7 +278,7 @@ pub(super) static SIGNATURES: &[Signature] = &[
     Signature { name: "shardjoin", arity: 3, flags: 0x20000029, categories: 0x2a004, can_write: true, ..Signature::EMPTY },
     Signature { name: "shardstep", arity: -2, flags: 0x20000029, categories: 0x2a004, can_write: true, ..Signature::EMPTY },
     Signature { name: "shardmap", arity: -1, flags: 0x20000029, categories: 0x2a004, can_write: true, ..Signature::EMPTY },
-    Signature { name: "shardslots", arity: 1, flags: 0x2000002a, categories: 0x2a002, ..Signature::EMPTY },
+    Signature { name: "shardslots", arity: -1, flags: 0x2000002a, categories: 0x2a002, ..Signature::EMPTY },
     Signature { name: "shardkeys", arity: 3, flags: 0x2000002a, categories: 0x2a002, ..Signature::EMPTY },
     Signature { name: "shardsizes", arity: 2, flags: 0x2000002a, categories: 0x2a002, ..Signature::EMPTY },
     Signature { name: "shardvitals", arity: 1, flags: 0x20000029, categories: 0x2a004, can_write: true, ..Signature::EMPTY },
