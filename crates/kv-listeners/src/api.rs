@@ -155,6 +155,12 @@ pub trait Cluster {
     /// leads, and has applied the earlier writes by `deadline`.
     fn pause_writes(&self, until: Instant, deadline: Instant) -> bool;
 
+    /// Records in the log that a pause of `length` begins, or without one that the pause ends.
+    ///
+    /// # Errors
+    /// A shard may not have the record.
+    fn record_pause(&self, length: Option<Duration>, deadline: Instant) -> Result<(), Error>;
+
     /// Ends [`Cluster::pause_writes`].
     fn end_pause(&self);
 

@@ -20,7 +20,7 @@ use fiber_runtime::sync::{Mutex, Spin, channel};
 use fiber_runtime::{FiberBuilder, time};
 use kv_process::runtime::spawn_for;
 use kv_protocol::command::{Error, Refusal};
-use kv_protocol::slots::{Routes, ShardId, Slots};
+use kv_protocol::slots::{Routes, ShardId};
 use kv_protocol::wire::shards::{Description, describe};
 use kv_protocol::wire::ticks::ReceiverClock;
 
@@ -217,15 +217,6 @@ impl LeaderCache {
         let began = time::now();
         let description = self.describe_nodes(&addresses, fits).ok().map(Arc::new);
         remote.known.lock(|known| known.note_poll(began, description));
-    }
-
-    /// See `Cluster::unreached_slots`.
-    #[inline]
-    pub fn slots_of_silent_shards(&self) -> Slots {
-        let Some(routes) = self.group.store.routes() else { return Slots::default() };
-        let is_silent = |shard| self.remote(shard).known.lock(|known| known.breaker != Breaker::Up);
-        let silent = routes.map.shards.iter().filter(|(id, _)| is_silent(**id));
-        silent.fold(Slots::default(), |all, (_, shard)| all.with(&shard.slots)).without(&routes.own.slots)
     }
 
     /// The known leader of another shard.

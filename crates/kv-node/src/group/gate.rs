@@ -11,13 +11,18 @@
 //!
 //! The executor looks at the gate, and not the client, because a client could queue its job after
 //! the task. The leader's own tasks pass, because reads wait for them.
+//!
+//! A pause also leaves two marks in the log. From them, a new leader continues a pause that it has
+//! missed, or has forgotten in a restart.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::time;
 use kv_protocol::command::Error;
+use kv_protocol::command::reserved::{PAUSE_END_SETTING, PAUSE_LENGTH_SETTING};
+use kv_protocol::command::since::PAUSE_MARKS_SINCE;
 
 use super::Group;
 use super::operation::{BackgroundTask, Operation};
@@ -53,12 +58,44 @@ impl Group {
     /// # Errors
     /// This node does not lead, or a write is in flight at `deadline`. Writes are held anyway.
     pub fn pause_writes(&self, until: Instant, deadline: Instant) -> Result<(), Error> {
+        self.extend_pause(until);
+        self.leading_term()?;
+        self.await_earlier_writes(deadline)
+    }
+
+    fn extend_pause(&self, until: Instant) {
         self.gate.paused_until.lock(|own| {
             *own = (*own).max(Some(until));
             self.gate.may_be_paused.store(true, Ordering::Relaxed);
         });
-        self.leading_term()?;
-        self.await_earlier_writes(deadline)
+    }
+
+    /// Returns the marks of a pause of `length` that begins now, or without one those that end a
+    /// pause. `None` while a member could end a pause and leave its marks.
+    pub fn pause_marks(&self, length: Option<Duration>) -> Option<[(&'static str, i64); 2]> {
+        let length = length.map_or(0, |length| length.max(self.marked_pause()).as_millis() as u64);
+        let end = if length == 0 { 0 } else { self.clock_ms() + length };
+        let marks = [(PAUSE_END_SETTING, end.cast_signed()), (PAUSE_LENGTH_SETTING, length.cast_signed())];
+        self.versions.all_understand(PAUSE_MARKS_SINCE).then_some(marks)
+    }
+
+    /// Returns what is left of the pause in the marks.
+    fn marked_pause(&self) -> Duration {
+        let mark = |name| self.store.view().setting(name).map_or(0, i64::cast_unsigned);
+        let left = mark(PAUSE_END_SETTING).saturating_sub(self.clock_ms());
+        // A clock that was set back must not revive a pause that is long over.
+        if left / 2 > mark(PAUSE_LENGTH_SETTING) { Duration::ZERO } else { Duration::from_millis(left) }
+    }
+
+    /// Continues the pause in the marks, at a new leader that has applied all earlier entries.
+    /// Returns whether there is one.
+    #[cold]
+    pub(super) fn resume_pause(&self) -> bool {
+        let left = self.marked_pause();
+        if !left.is_zero() {
+            self.extend_pause(time::now() + left);
+        }
+        !left.is_zero()
     }
 
     /// Ends the pause of [`Group::pause_writes`].

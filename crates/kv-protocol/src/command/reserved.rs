@@ -60,9 +60,14 @@ pub const READERS_SINCE_SETTING: &str = "changes-since";
 /// The mark that is 1 while the cluster has Sentinel clients.
 pub const SENTINEL_SETTING: &str = "sentinel";
 
+/// The marks with the end and the length of the last `CLIENT PAUSE`, in milliseconds.
+pub const PAUSE_END_SETTING: &str = "pause-end";
+pub const PAUSE_LENGTH_SETTING: &str = "pause-length";
+
 /// The marks: what a cluster notes about its own clients. They are stored as settings, but no user
 /// sets them, and they are not [data](is_data).
-const MARKS: [&str; 3] = [READERS_SETTING, READERS_SINCE_SETTING, SENTINEL_SETTING];
+const MARKS: [&str; 5] =
+    [READERS_SETTING, READERS_SINCE_SETTING, SENTINEL_SETTING, PAUSE_END_SETTING, PAUSE_LENGTH_SETTING];
 
 /// The key of a kind and a name.
 pub fn key(kind: &str, name: &[u8]) -> Bytes {

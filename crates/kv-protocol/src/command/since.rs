@@ -42,6 +42,12 @@ pub const INCREX_SINCE: u16 = 12;
 /// The first version whose nodes keep the source of an element that a blocking command has taken.
 pub const POP_SOURCE_SINCE: u16 = 12;
 
+/// The first version that removes the marks of `CLIENT PAUSE` when the pause is ended.
+pub const PAUSE_MARKS_SINCE: u16 = 12;
+
+/// The first version that reads the checkpoints of a blocked `XREAD`.
+pub const CHECKPOINTS_SINCE: u16 = 12;
+
 /// The version of the application that all members understand. A stored list may record a version
 /// below [`OLDEST_VERSION`], or none. Such a member takes part only after its upgrade.
 pub fn lowest_version(members: &raft_core::core::Membership) -> u16 {

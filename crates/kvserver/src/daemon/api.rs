@@ -374,6 +374,11 @@ impl Cluster for Api {
         self.group.pause_writes(until, deadline).is_ok()
     }
 
+    fn record_pause(&self, length: Option<Duration>, deadline: Instant) -> Result<(), Error> {
+        let marks = self.group.pause_marks(length);
+        marks.map_or(Ok(()), |marks| self.stored_settings.store_settings(&marks, deadline))
+    }
+
     fn end_pause(&self) {
         self.group.end_pause();
     }

@@ -5,7 +5,8 @@
 //!                                              └─► its gate holds the writes of all other callers
 //! ```
 //!
-//! The reply is `OK` when each leader has applied the writes that were in flight.
+//! The reply is `OK` when each leader has applied the writes that were in flight. The pause is
+//! recorded in the log before that, for the leaders that follow.
 
 use std::time::Duration;
 
@@ -95,6 +96,14 @@ impl Order {
         if server.node.lacks_slot_map() {
             return Err(NO_SLOT_MAP);
         }
+        let deadline = time::now() + server.timeouts.request();
+        let recorded = match self {
+            Order::Begin { closes_gate: false, .. } => Ok(()),
+            Order::Begin { milliseconds, .. } => {
+                server.node.record_pause(Some(Duration::from_millis(milliseconds)), deadline)
+            }
+            Order::End => server.node.record_pause(None, deadline),
+        };
         let words = [Bytes::from(QUESTION), slots::encode(&self)];
         let mut leaders = u64::from(self.carry_out(server));
         let answers = server.other_nodes.ask_all(|_| true, &words, time::now() + server.timeouts.request());
@@ -114,7 +123,10 @@ impl Order {
         if matches!(self, Order::Begin { .. }) && leaders < shards {
             return Err("ERR a leader has not confirmed the pause. The nodes that answer are paused".into());
         }
-        Ok(())
+        recorded.map_err(|error| {
+            format!("ERR the command has taken effect, but the next leader may not know of it: {error}")
+                .into()
+        })
     }
 
     /// Returns whether this node leads, and has applied the writes that the order lets pass.
