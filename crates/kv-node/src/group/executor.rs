@@ -24,7 +24,7 @@ use kv_process::runtime::date::CLOCK;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_protocol::command::program::MAX_PROGRAMS;
-use kv_protocol::command::since::DETAILS_SINCE;
+use kv_protocol::command::since::{CHECKPOINTS_SINCE, DETAILS_SINCE};
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::{Error, Origin, Refusal};
 use kv_store::keyspace::{Bounds, ChangeSet, Pending, Store, SubscriberCounts, WriteBatch};
@@ -193,14 +193,22 @@ impl Executor<'_> {
         }
         let term = Some(pipeline.appender.next().term);
         let has_failed = self.replies.take_failure();
-        if has_failed || self.term != term {
+        let is_new_term = self.term != term;
+        if has_failed || is_new_term {
             self.blocked_clients = BlockedClients::new(group.store.receipts.base());
             self.subscriber_counts.clear();
             self.term = term;
         }
+        if is_new_term && group.resume_pause() {
+            let (held, others): (Jobs, Jobs) = jobs.drain(..).partition(|job| job.changes_keys());
+            held.into_iter().for_each(|job| job.finish(Err(JobError::Again)));
+            *jobs = others;
+            self.pipeline = Some(pipeline);
+            return Ok(());
+        }
         let result = now.map(|now| {
             let blocked_clients = &mut self.blocked_clients;
-            blocked_clients.begin_batch();
+            blocked_clients.begin_batch(group.versions.all_understand(CHECKPOINTS_SINCE));
             let subscriber_counts = &mut self.subscriber_counts;
             subscriber_counts.settled_round = group.roll_calls.settled_round();
             subscriber_counts.events = Events(group.setting(EVENTS_SETTING).unwrap_or(0) as u16);

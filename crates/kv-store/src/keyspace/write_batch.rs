@@ -22,7 +22,7 @@ mod slots;
 mod source;
 mod usage;
 mod values;
-mod watch;
+pub(crate) mod watch;
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;

@@ -93,10 +93,8 @@ impl KvMachine {
 
     /// Notes in the history the keys of `slots` that are due until `time`, and not removed yet.
     /// The target has dropped them silently, and the history of this shard ends with its slots.
+    /// A node without a watch does this, too, because a watch may continue there.
     fn note_due_in_history(&mut self, slots: &Slots, time: u64) {
-        if !self.store.changes().keeps_all() {
-            return;
-        }
         let mut all = Vec::new();
         self.contents.database(0).table().visit_all_due(time, |key, held| {
             all.extend(held.string.map(|value| due::entry(value.due(), key)));

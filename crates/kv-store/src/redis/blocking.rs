@@ -14,6 +14,7 @@ use kv_protocol::turn;
 
 use super::number::parse_double;
 use super::spec::*;
+pub use super::streams::checkpoints;
 use super::wanted::Needed;
 pub use super::wanted::Wanted;
 use kv_values::value::stream::{Id, Stream};

@@ -48,7 +48,7 @@ use kv_protocol::command::{Call, Reply};
 use kv_protocol::turn;
 use kv_store::keyspace::WriteBatch;
 use kv_store::keyspace::reserved::{RESERVED_DATABASE, reply_key};
-use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, PRESENCE, decode_reply, encode_reply};
+use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, PRESENCE, checkpoints, decode_reply, encode_reply};
 use kv_store::redis::give_back::{self, Source};
 use kv_store::redis::{self, Words};
 use raft_core::core::NodeId;
@@ -63,6 +63,9 @@ pub use sockets::{RequestIds, Sockets};
 /// A reply that its node never confirms expires after this time.
 const REPLY_TTL: Duration = Duration::from_secs(7 * 24 * 3600);
 
+const MISSED_ENTRY: &str =
+    "UNBLOCKED an entry may have been removed from the stream before it could be delivered";
+
 /// # Invariants
 /// The registration of each waiter exists.
 #[derive(Default)]
@@ -72,6 +75,8 @@ pub(super) struct BlockedClients {
     lookahead: Lookahead,
     /// Waiters so far.
     turns: u64,
+    /// Whether all members read the [`checkpoints`] of `XREAD`.
+    adds_checkpoints: bool,
 }
 
 /// Whether a command is one of those that [`BlockedClients::execute`] takes.
@@ -85,7 +90,8 @@ impl BlockedClients {
         BlockedClients { registrations: Registrations::new(own_base), ..BlockedClients::default() }
     }
 
-    pub(super) fn begin_batch(&mut self) {
+    pub(super) fn begin_batch(&mut self, adds_checkpoints: bool) {
+        self.adds_checkpoints = adds_checkpoints;
         self.lookahead.begin_batch();
     }
 
@@ -180,8 +186,22 @@ impl BlockedClients {
             return Ok(answer);
         }
         if words.get(0) == AWAIT.as_bytes() {
-            let command = (words.tail(4), &call.words[4..]);
-            return self.begin(write_batch, registration, request_id, number(words, 3)?, command);
+            let since = number(words, 3)?;
+            let Some((checkpoints, sent)) = checkpoints::split(&call.words[4..]) else {
+                return self.begin(
+                    write_batch,
+                    registration,
+                    request_id,
+                    since,
+                    (words.tail(4), &call.words[4..]),
+                );
+            };
+            let words = redis::borrow(&sent);
+            // A reader that has stayed in its queues has missed nothing.
+            if !self.queues.has(request_id) && checkpoints::may_miss_entry(write_batch, &words, checkpoints) {
+                return Ok(answer(write_batch, request_id, vec![Reply::Error(MISSED_ENTRY.into())]));
+            }
+            return self.begin(write_batch, registration, request_id, since, (&words, &sent));
         }
         let parts = decode_reply(Bytes::copy_from_slice(words.get(3))).ok_or(redis::SYNTAX)?;
         let (undelivered, before) = parts.split_last().ok_or(redis::SYNTAX)?;
@@ -244,8 +264,10 @@ impl BlockedClients {
             // Its connection holds this memory anyway.
             None if self.registrations.is_own(registration) => (sent.to_vec(), Vec::new()),
             pinned => {
+                let checked = pinned.as_ref().filter(|_| self.adds_checkpoints);
+                let checked = checked.and_then(|words| checkpoints::add(write_batch, words));
                 let words = pinned.unwrap_or_else(|| blocking::copy_words(words));
-                let shown = words.iter().cloned().map(Reply::Bulk).collect();
+                let shown = checked.as_ref().unwrap_or(&words).iter().cloned().map(Reply::Bulk).collect();
                 (words, shown)
             }
         };

@@ -131,6 +131,10 @@ impl Queues {
         self.waiters.len()
     }
 
+    pub(super) fn has(&self, request_id: u64) -> bool {
+        self.waiters.contains_key(&request_id)
+    }
+
     pub(super) fn waiter(&self, request_id: u64) -> &Waiter {
         &self.waiters[&request_id]
     }

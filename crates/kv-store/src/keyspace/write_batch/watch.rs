@@ -22,6 +22,15 @@ const ABSENT: u64 = 1 << 62;
 
 const MOVED: Verdict = Verdict::Unknown("its slot has moved to another shard");
 
+/// A point in the log of a shard.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Position {
+    pub(crate) shard: u64,
+    /// The last move that has brought slots to the shard.
+    pub(crate) gained: u64,
+    pub(crate) index: u64,
+}
+
 impl WriteBatch<'_> {
     /// Returns the token of a key.
     pub(crate) fn watch_token(&self, database: u8, key: &[u8]) -> u64 {
@@ -74,6 +83,29 @@ impl WriteBatch<'_> {
                 let since = indices.filter(|index| *index <= self.index).max();
                 since.map_or(MOVED, |since| self.verdict_of_absent(database, key, since))
             }
+        }
+    }
+
+    /// Returns the present [`Position`].
+    pub(crate) fn position(&self) -> Position {
+        if self.logged_time == 0 {
+            // Removals are noted only in a log with a time.
+            self.needs_time.set(true);
+        }
+        let (shard, gained) = self.ownership.as_ref().map_or((0, 0), |own| (own.shard.into(), own.gained));
+        Position { shard, gained, index: self.seen_revision() }
+    }
+
+    /// Returns whether a version of a key was written after `since`, and then removed. If its slot
+    /// has moved since then, only the versions since its arrival count.
+    pub(crate) fn verdict_of_removals(&self, database: u8, key: &[u8], since: Position) -> Verdict {
+        let own = self.ownership.as_ref().filter(|own| own.gained > 0);
+        let arrival = own.and_then(|own| self.contents.arrivals.since_slot(slot(key), own).pop());
+        let has_arrived = |it: &Arrival| it.gained > since.gained || self.position().shard != since.shard;
+        let since = arrival.filter(has_arrived).map_or(since.index, |arrival| arrival.index);
+        match self.before(database, key) {
+            Some(_) => self.contents.departed.verdict(database, key, since),
+            None => self.verdict_of_absent(database, key, since),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Commands on streams: entries here, then `reads`, `groups`, `references`, `producers` and
 //! `information`.
 
+pub mod checkpoints;
 mod groups;
 mod information;
 mod producers;

@@ -21,8 +21,8 @@ pub(in crate::redis) struct Request<'a> {
     group: Option<(&'a [u8], &'a [u8])>,
     most: usize,
     needs_ack: bool,
-    keys: &'a [&'a [u8]],
-    ids: &'a [&'a [u8]],
+    pub(super) keys: &'a [&'a [u8]],
+    pub(super) ids: &'a [&'a [u8]],
 }
 
 impl<'a> Request<'a> {
