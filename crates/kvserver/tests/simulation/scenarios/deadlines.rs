@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use fiber_runtime::sim::network;
 use fiber_runtime::time;
+use kv_client::{Clerk, ClerkConfig, ClerkError};
+use kv_protocol::command::{Call, Program};
 use kvserver::daemon::sim::Work;
 
 use super::scenario;
@@ -187,6 +189,35 @@ fn a_forwarded_write_that_arrives_late_is_not_executed() {
             node.thaw();
             assert!(client.reply().error_code().is_some());
             assert_eq!(client.call("GET k").text(), "new");
+        });
+    }
+}
+
+#[test]
+fn a_write_of_a_clerk_that_arrives_late_is_not_executed() {
+    let set: fn(&Clerk, &'static str) -> Result<(), ClerkError> = |clerk, value| {
+        let words = ["SET", "k", value].map(Into::into).into();
+        clerk.replies(&[Program::Single(Call { database: 0, words })]).map(drop)
+    };
+    for write in [set, |clerk, value| clerk.put("k", value).map(drop)] {
+        scenario(layout(1, "election_ms=3000"), move |cluster| {
+            let leader = cluster.leader(0);
+            let node = &cluster.followers(0)[0];
+            let config = ClerkConfig { timeout: SECOND, ..ClerkConfig::default() };
+            let clerk = Clerk::new(vec![node.rpc_address()], config.clone()).unwrap();
+            write(&clerk, "first").unwrap();
+            let direct = Clerk::new(vec![leader.rpc_address()], config).unwrap();
+            write(&direct, "second").unwrap();
+            // The requests wait in the sockets of the nodes.
+            node.freeze();
+            leader.freeze();
+            for clerk in [&clerk, &direct] {
+                assert!(write(clerk, "late").is_err());
+            }
+            leader.thaw();
+            node.thaw();
+            time::sleep(SECOND);
+            assert_eq!(leader.connect().call("GET k").text(), "second");
         });
     }
 }

@@ -201,7 +201,7 @@ impl Appends<'_> {
             Err(ClerkError::Invalid { message }) => Outcome::of(Value::Error(message)),
             Err(error) => panic!("the clerk gets {error}"),
         };
-        self.end(number, outcome, Duration::MAX);
+        self.end(number, outcome, self.latest_effect());
     }
 
     /// A local read is like a linearizable one that began earlier by its bound, and that follows
