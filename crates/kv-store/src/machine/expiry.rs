@@ -143,7 +143,7 @@ impl KvMachine {
         self.used_totals().any(|totals| !totals.unpurged.is_empty())
     }
 
-    /// Frees some masked fields, for a publication of `entries` entries that have `allocated` bytes.
+    /// Frees some masked fields, for a publication whose `entries` have `allocated` bytes.
     /// Masked fields leave memory at least as fast as new data comes.
     #[cold]
     pub(super) fn purge(&mut self, entries: usize, allocated: usize) {
