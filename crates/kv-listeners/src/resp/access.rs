@@ -161,7 +161,16 @@ impl Login {
             return Ok(login);
         }
         // The user may be new, and this node may be behind.
-        let error = match pipeline.deadline(&access.timeouts).and_then(|it| access.users_for_login(it)) {
+        let newest = pipeline.deadline(&access.timeouts).and_then(|deadline| {
+            let auth = access.node.auth();
+            let was_prepared = access.knew_users() && auth.is_prepared();
+            let users = access.users_for_login(deadline)?;
+            if was_prepared {
+                return Ok(users);
+            }
+            auth.prepare_login(deadline).and_then(|()| access.newest_users(deadline))
+        });
+        let error = match newest {
             Ok(newest) => {
                 pipeline.renew();
                 return judge(newest);
@@ -169,7 +178,10 @@ impl Login {
             Err(error) => error,
         };
         let knew_users = access.knew_users();
-        if knew_users && let Ok(login) = judge(access.users()) {
+        if knew_users
+            && access.node.auth().had_current_users()
+            && let Ok(login) = judge(access.users())
+        {
             return Ok(Login { is_provisional: true, ..login });
         }
         let is_starting = !knew_users && error.is_transient();
@@ -428,7 +440,6 @@ impl Access {
             return Err(Error::refused(Refusal::Starting));
         }
         let run = |program| self.node.run_in(None, program, deadline);
-        self.node.auth().apply_edit(deadline);
         let asked = time::now();
         let conf = self.conf_password();
         let users = record::newest(run, &conf, &self.users())?;

@@ -56,6 +56,8 @@ pub struct Auth {
     pub(super) open_at: AtomicU64,
     /// All peers have proved the secret.
     pub(super) peers_have_secret: AtomicBool,
+    /// Since its start, the node has had the users of shard 0, or has got no answer from it.
+    pub(super) has_shared_users: AtomicBool,
     /// Held while the leader is asked about a login that this node would refuse.
     asking: Mutex<()>,
 }
@@ -89,6 +91,7 @@ impl Auth {
             users: Cache::default(),
             open_at: AtomicU64::new(u64::MAX),
             peers_have_secret: AtomicBool::new(false),
+            has_shared_users: AtomicBool::new(false),
             asking: Mutex::new(()),
         })
     }
@@ -128,11 +131,11 @@ impl Auth {
 
     /// The users after all acknowledged changes. A node that does not lead asks the leader.
     pub fn current_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
-        self.apply_edit(deadline);
+        self.prepare_login(deadline)?;
         self.leaders_users(deadline)
     }
 
-    /// As [`Auth::current_users`], without an edit of this node's password that is still due.
+    /// As [`Auth::current_users`], without [`Auth::prepare_login`].
     pub(super) fn leaders_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
         if self.group.lacks_shared_keys() {
             return Err(Error::refused(Refusal::Starting));
@@ -152,15 +155,20 @@ impl Auth {
         self.current_users(deadline)
     }
 
+    /// Whether [`Auth::prepare_login`] has nothing to do.
+    pub fn is_prepared(&self) -> bool {
+        !self.has_new_password() && !self.may_lack_shared_users()
+    }
+
     /// Whether the known users may admit a login without a question to the leader.
     pub fn has_current_users(&self) -> bool {
-        !self.group.config.is_witness && self.group.knows_users() && !self.has_new_password()
+        !self.group.config.is_witness && self.group.knows_users() && self.is_prepared()
     }
 
     /// Whether the known users may admit a login if no leader answers. A witness has none, and a
     /// node that has not caught up since its start may know a password that was replaced.
     pub fn had_current_users(&self) -> bool {
-        !self.group.config.is_witness && self.group.knew_users()
+        !self.group.config.is_witness && self.group.knew_users() && !self.may_lack_shared_users()
     }
 
     /// Whether the node knows of a leader.
@@ -185,7 +193,7 @@ impl Auth {
             if logs_in || users.default_user().is_open() { Admission::Admitted } else { Admission::Refused }
         };
         let is_current = self.has_current_users();
-        let own = if self.group.knew_users() { judge(&self.known_users()) } else { Admission::Undecided };
+        let own = if self.had_current_users() { judge(&self.known_users()) } else { Admission::Undecided };
         let is_certain = match own {
             Admission::Admitted => is_current,
             // The user may be new.
