@@ -166,6 +166,28 @@ fn values_come_as_commands_for_a_user_that_may_read_them() {
 }
 
 #[test]
+fn consumer_groups_are_left_out_only_for_a_reader_that_accepts_it() {
+    const REFUSAL: &str = "a stream has consumer groups";
+    let cluster = Cluster::start(&Options::nodes(1));
+    let mut writer = cluster.client(0);
+    run(&mut writer, "XADD x 1-0 a b");
+    let mut reader = Reader::new(cluster.client(0));
+    for change in ["XGROUP CREATE x g 0", "XREADGROUP GROUP g c STREAMS x >", "XACK x g 1-0"] {
+        run(&mut writer, change);
+        assert!(reader.read("VALUES").contains(REFUSAL), "{change}");
+        assert_eq!(reader.read("VALUES NOGROUPS").trim_end(), "0 x written", "{change}");
+    }
+    run(&mut writer, "XADD x 2-0 c d");
+    assert_eq!(reader.read("VALUES"), "0 x written XADD x 2-0 c d");
+    run(&mut writer, "COPY x y");
+    assert!(reader.read("VALUES").contains(REFUSAL));
+    assert_eq!(reader.read("VALUES MATCH other"), "");
+    let copy = |options| Reader(cluster.client(0), "*".to_owned()).read(options);
+    assert!(copy("VALUES DB 0").contains(REFUSAL));
+    assert!(copy("VALUES DB 0 MATCH x NOGROUPS").ends_with("XSETID x 2-0"));
+}
+
+#[test]
 fn kvctl_prints_json_lines_and_goes_on_at_its_cursor_file() {
     let cluster = Cluster::start(&Options::nodes(1));
     let kvctl = || {

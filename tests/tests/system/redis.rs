@@ -107,6 +107,12 @@ const STRINGS: &[&str] = &[
     "INCRBY key integer",
     "DECRBY key integer",
     "INCRBYFLOAT key float",
+    "INCREX key",
+    "INCREX key option option",
+    "INCREX key BYINT integer LBOUND integer UBOUND integer option",
+    "INCREX key BYINT integer SATURATE UBOUND integer option ENX",
+    "INCREX key BYFLOAT float LBOUND float option",
+    "INCREX key UBOUND float SATURATE BYFLOAT float",
 ];
 
 const BITS: &[&str] = &[

@@ -4,7 +4,7 @@
 use super::spec::{ADMIN, Spec, missing};
 
 const COMMANDS: &str = "debug failover migrate pfdebug pfselftest replicaof restore-asking slaveof cluster|links \
-    memory|malloc-stats client|capa client|import-source clusterscan increx script|show trimslots \
+    memory|malloc-stats client|capa client|import-source clusterscan script|show trimslots \
     commandlog commandlog|get commandlog|len commandlog|reset";
 
 /// The types that the store lacks, with their commands.

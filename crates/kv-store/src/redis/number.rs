@@ -27,6 +27,15 @@ pub(super) fn increment(word: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
+/// Parses a number of `INCREX`. Only an infinite one [overflows](Float::overflows).
+pub(super) fn parse_float(word: &[u8]) -> Option<Float> {
+    match Float::parse(&increment(word))? {
+        Parsed::Finite(number) => (!number.overflows()).then_some(number),
+        Parsed::Infinite if word.starts_with(b"-") => Some(-Float::BEYOND_MAX),
+        Parsed::Infinite => Some(Float::BEYOND_MAX),
+    }
+}
+
 fn hexadecimal(text: &str) -> Option<i128> {
     let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
     Some(sign * i128::from(u64::from_str_radix(digits.strip_prefix("0x")?, 16).ok()?))

@@ -209,7 +209,7 @@ const ALTERNATIVES: [(&str, &str, &str); 14] = [
     ),
     ("later", "cluster|* trimslots", "Moon assigns and [moves the slots](../operate/shards.md) itself."),
     ("later", "clusterscan", "Use `SCAN`."),
-    ("later", "client|capa client|import-source increx script|show", "These commands are not implemented."),
+    ("later", "client|capa client|import-source script|show", "These commands are not implemented."),
 ];
 
 #[test]

@@ -432,7 +432,7 @@ fn tools_find_what_they_ask_for() {
     let info = client.call("INFO").string();
     let term = format!("raft_term:{}", status.term);
     let leader = format!("raft_leader_id:{leader}");
-    for line in ["redis_version:7.4.0", "loading:0", "role:master", &term, &leader] {
+    for line in ["redis_version:8.8.0", "loading:0", "role:master", &term, &leader] {
         assert!(info.lines().any(|found| found == line), "{line} in {info}");
     }
     let section = client.call("INFO raft").string();

@@ -10,7 +10,7 @@ fn shown(reply: &Reply) -> String {
     match reply {
         Reply::Null | Reply::NullArray => "nil".into(),
         Reply::Integer(number) => number.to_string(),
-        Reply::Bulk(text) => text.escape_ascii().to_string(),
+        Reply::Bulk(text) | Reply::Double(text) => text.escape_ascii().to_string(),
         Reply::Status(text) | Reply::Error(text) => text.to_string(),
         Reply::Array(parts) => format!("[{}]", Vec::from_iter(parts.iter().map(shown)).join(" ")),
         Reply::Map(pairs) => {
@@ -32,6 +32,29 @@ fn expect(driver: &mut Driver, time: u64, lines: &[&str]) {
         driver.apply(entry);
         assert_eq!(shown(&replies[0]), expected, "{line}");
     }
+}
+
+#[test]
+fn increx_adds_within_its_bounds_and_sets_the_expiry_only_then() {
+    let lines = [
+        "INCREX n UBOUND 0 EX 100 => [0 0]",
+        "EXISTS n => 0",
+        "INCREX n BYINT 4 UBOUND 5 PXAT 4000000000000 ENX => [4 4]",
+        "INCREX n BYINT 4 UBOUND 5 PERSIST => [4 0]",
+        "INCREX n BYINT 4 UBOUND 5 SATURATE PXAT 1 ENX => [5 1]",
+        "PEXPIRETIME n => 4000000000000",
+        "INCREX n BYINT 9223372036854775807 => [5 0]",
+        "INCREX n SATURATE UBOUND -9223372036854775808 => ERR applied increment would overflow",
+        "INCREX n BYFLOAT -7.5 LBOUND 0.25 SATURATE PERSIST => [0.25 -4.75]",
+        "TTL n => -1",
+        "INCREX n BYFLOAT 1 LBOUND inf => ERR LBOUND can't be greater than UBOUND",
+        "INCREX n BYFLOAT 1 LBOUND inf UBOUND inf SATURATE => ERR applied increment would be Infinity",
+        "INCREX n ENX => ERR ENX flag requires an expiration",
+        "INCREX n EX 1 EX 1 => ERR syntax error",
+        "INCREX n BYFLOAT 1 PXAT 1 => [1.25 1]",
+        "EXISTS n => 0",
+    ];
+    expect(&mut Driver::new(), START, &lines);
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn fixture(row: &requests::Row) -> &str {
         return if row.name == "bitop" { "number" } else { "short-set" };
     }
     match (&*row.name, &*row.group) {
-        ("incr" | "decr" | "incrby" | "decrby" | "incrbyfloat", _) => "number",
+        ("incr" | "decr" | "incrby" | "decrby" | "incrbyfloat" | "increx", _) => "number",
         // Two long strings are refused.
         ("lcs", _) => "number",
         ("hincrby" | "hincrbyfloat", _) => "numbers",
