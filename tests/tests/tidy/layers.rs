@@ -58,7 +58,8 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
             &["decimal", "turn"],
             &["command", "password", "text", "throttle"],
             &["secret", "slots"],
-            &["source", "table", "wire"],
+            &["source", "table"],
+            &["wire"],
         ],
     ),
     (
