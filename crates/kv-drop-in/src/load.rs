@@ -257,7 +257,7 @@ impl Start {
             let password = node.auth().conf_password();
             let now = unix_time();
             let reset = |users: &Directory| match password.reveal() {
-                // `requirepass` must count, also if `ACL SETUSER` has given `default` another password.
+                // `requirepass` counts, also if `ACL SETUSER` has given `default` another password.
                 Some(password) => {
                     users.unlock(now)?.configure(&hash(password.as_bytes()), None, true, now).map(Some)
                 }

@@ -106,8 +106,8 @@ impl StoredSettings {
         let mut edits =
             self.overrides().edits_since(&self.former, self.group.memory.own_limit().cast_signed());
         edits.retain(|(name, value)| self.group.store.view().setting(name) != Some(*value));
-        // All shards share the stored settings, but their files may differ in `max_memory`. The limit
-        // of a small shard would make a large one evict keys.
+        // All shards share the stored settings, but their files may differ in `max_memory`. The
+        // limit of a small shard would make a large one evict keys.
         let is_other_shard = self.group.store.routes().is_some_and(|it| it.own.shard != FIRST_SHARD);
         let refused = edits.extract_if(.., |(name, _)| is_other_shard && *name == MEMORY_SETTING).count();
         self.has_refused_edit.store(refused > 0, Ordering::Relaxed);

@@ -12,7 +12,7 @@ pub(super) const REFUSAL: &str = "this node has no password, so it refuses a Hos
 /// Domains that are reserved for private use, and that of Kubernetes Services.
 const PRIVATE_DOMAINS: [&str; 5] = ["localhost", "local", "internal", "home.arpa", "svc"];
 
-/// Whether no stranger controls the name in a `Host` header. `configured` are the names of the nodes.
+/// Whether no stranger controls the name in a `Host` header. `configured` names the nodes.
 pub(super) fn is_trusted<'a>(host: &str, mut configured: impl Iterator<Item = &'a str>) -> bool {
     if let Some(bracketed) = host.strip_prefix('[') {
         return bracketed.split([']', '%']).next().is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok());

@@ -22,7 +22,7 @@ pub struct NodeCredentials {
     /// `None` if the configuration requires a secret.
     pub(super) of_machine: Option<MachineSecret>,
     pub(super) applied: Applied,
-    /// Where `applied` is kept. `None` if the node does not look for a changed password at its start.
+    /// Where `applied` is kept. `None` if the node looks for no edit at its start.
     pub(super) directory: Option<PathBuf>,
 }
 

@@ -29,7 +29,7 @@ use crate::group::RequestOptions;
 /// Pause between two looks at the users.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The same, for a node with a password that waits for the users.
+/// Pause between two looks while the node waits for the users.
 const SHORT_PERIOD: Duration = Duration::from_millis(10);
 
 /// How long the change of the users may take.
@@ -201,8 +201,8 @@ impl Auth {
         self.await_shared_users(deadline)
     }
 
-    /// Waits once after the start until this shard has the users of shard 0. A shard goes on with its
-    /// own while shard 0 does not answer.
+    /// Waits once after the start until this shard has the users of shard 0. A shard goes on with
+    /// its own while shard 0 does not answer.
     fn await_shared_users(&self, deadline: Instant) -> Result<(), Error> {
         if !self.may_lack_shared_users() {
             return Ok(());
@@ -226,13 +226,13 @@ impl Auth {
         Ok(())
     }
 
-    /// Whether this is a node of another shard than 0 that has not compared the users since its start.
+    /// Whether this node is outside shard 0, and has not compared the users since its start.
     pub(super) fn may_lack_shared_users(&self) -> bool {
         // Relaxed: the store has its own synchronization.
         !self.has_shared_users.load(Ordering::Relaxed) && !self.is_in_first_shard()
     }
 
-    /// It is also true without shards.
+    /// Whether the node belongs to shard 0, or to a store without shards.
     fn is_in_first_shard(&self) -> bool {
         self.group.store.routes().is_none_or(|it| it.own.shard == FIRST_SHARD)
     }
@@ -307,7 +307,7 @@ mod tests {
 
     use super::*;
 
-    /// The configured password of a cluster that has gone from `a` to `b`, after the start of a node.
+    /// The password of a cluster that has gone from `a` to `b`, after the start of a node.
     fn after_start(own: &str, former: &str, seen: Option<&str>) -> &'static str {
         let hash = |password: &str| hash(password.as_bytes());
         let users = record::parse(None, &Password::default()).unwrap();

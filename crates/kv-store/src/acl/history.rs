@@ -35,12 +35,10 @@ impl History {
         let configured = take_varint(rest)?;
         take_byte(rest)?;
         let mut history = History::default();
-        let mut position = 0;
-        for _ in 0..take_count(rest, MAX_RULES)? {
+        for position in 1..=take_count(rest, MAX_RULES)? {
             let rule = take_bytes(rest, "rule", MAX_RULE_BYTES)?;
             let hash = rule.strip_prefix(b"#").and_then(|hash| str::from_utf8(hash).ok());
             let hash = hash.ok_or(DecodeError::Tag { what: "rule", tag: 0 })?;
-            position += 1;
             if position == configured {
                 history.configured = Some(hash.to_owned());
             }

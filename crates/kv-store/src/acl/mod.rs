@@ -174,8 +174,8 @@ impl Directory {
         Ok(directory)
     }
 
-    /// Gives `default` the password that the record leaves to a configuration. `conf` is the hash of
-    /// that of this node, which counts only while the cluster has recorded none.
+    /// Gives `default` the password that the record leaves to a configuration. `conf` is the hash
+    /// of this node's, which counts only while the cluster has recorded none.
     fn resolve_default(&mut self, conf: Option<String>) {
         let entry = &self.entries[self.find(DEFAULT).expect("each directory has the user default")];
         // A configuration with a password never gives an open node, whatever is stored.

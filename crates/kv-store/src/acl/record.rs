@@ -121,8 +121,8 @@ pub fn unlock(
     change_parsed(run, parse, |users| Ok((Some(users.unlock(now)?), ()))).map(drop)
 }
 
-/// Replaces all users by those of another `record`, for example of a backup. The configured password
-/// of `default` stays in force, and none that was replaced returns.
+/// Replaces all users by those of another `record`, for example of a backup. The configured
+/// password of `default` stays in force, and none that was replaced returns.
 ///
 /// # Errors
 /// As [`change`].

@@ -152,7 +152,7 @@ impl Gate {
         }
     }
 
-    /// Holds a clerk's request for keys back until the edits of the configuration file are in force.
+    /// Holds a clerk's request for keys back until the edits of the configuration are in force.
     /// The calls of nodes pass, because they may carry those edits.
     fn await_settings(&self, call: &IncomingCall<'_>) -> Result<(), Status> {
         let cx = call.context();

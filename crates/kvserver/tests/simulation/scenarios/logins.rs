@@ -129,6 +129,25 @@ fn a_node_that_loads_beside_a_leader_accepts_logins() {
 }
 
 #[test]
+fn a_shard_that_was_down_during_a_change_admits_no_replaced_password() {
+    scenario(Layout { shards: 2, nodes: 1, ..closable() }, |cluster| {
+        let node = cluster.members(1).remove(0);
+        let mut admin = cluster.leader(0).connect();
+        assert_eq!(admin.call("ACL SETUSER app on >old").text(), "OK");
+        node.kill();
+        assert_eq!(admin.call("ACL SETUSER app resetpass >new").error_code(), Some("UNKNOWN"));
+        restart(cluster, &node);
+        let mut reply = node.connect().call("AUTH app old");
+        while reply.is_unavailable() {
+            time::sleep(SECOND / 100);
+            reply = node.connect().call("AUTH app old");
+        }
+        assert_eq!(reply.error_code(), Some("WRONGPASS"));
+        assert_eq!(node.connect().call("AUTH app new").text(), "OK");
+    });
+}
+
+#[test]
 fn a_node_that_returns_from_a_gap_trusts_no_old_password() {
     let size = Size { per_byte: SECOND / 100_000, per_entry: Duration::ZERO, longest: SECOND };
     let settings = "snapshot_log_bytes=64KiB trailing_entries=0".to_owned();
