@@ -240,7 +240,7 @@ impl Executor<'_> {
                     write_batch.add_details(entry_bytes / 4, &summary);
                 }
                 if group.versions.all_understand(DETAILS_SINCE) {
-                    write_batch.allow_expiries(room::expiry_bytes(entry_bytes));
+                    write_batch.allow_expiries(room::expiry_bytes(entry_bytes), &summary);
                 }
                 write_batch.set_budget(&group.store.budget);
                 write_batch.obey(|| group.permits.present());

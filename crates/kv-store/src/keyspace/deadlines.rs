@@ -15,15 +15,15 @@
 //! An index of all keys would cost each write two searches in cold memory. An index of the keys
 //! that are due soon would have to sort all keys at once after a jump of the clock.
 
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, fence};
 
 use super::due::{Earliest, entry, parts};
 use super::keyset::KeySet;
 use super::page::{Held, Page};
 
 /// Only the writer changes the index, under the lock of the page that it passes. The atomics
-/// publish nothing.
+/// publish nothing, except for the counts of moves.
 ///
 /// # Invariants
 /// - Each page with a key that is due has one entry, and there is no other entry.
@@ -38,6 +38,9 @@ pub(super) struct Deadlines {
     flushes: AtomicU32,
     /// The revision of the last flush. Older records are no keys.
     flushed_at: AtomicU64,
+    /// A sequence lock around the moves of entries, which may be nested.
+    begun_moves: AtomicU64,
+    ended_moves: AtomicU64,
 }
 
 impl Deadlines {
@@ -48,7 +51,25 @@ impl Deadlines {
             stale: AtomicUsize::new(0),
             flushes: AtomicU32::new(0),
             flushed_at: AtomicU64::new(0),
+            begun_moves: AtomicU64::new(0),
+            ended_moves: AtomicU64::new(0),
         }
+    }
+
+    /// Runs a change in which keys come under another entry, so that a walk may miss them.
+    pub(super) fn move_entries(&self, change: impl FnOnce()) {
+        self.begun_moves.store(self.begun_moves.load(Relaxed) + 1, Relaxed);
+        fence(Release);
+        change();
+        self.ended_moves.store(self.ended_moves.load(Relaxed) + 1, Release);
+    }
+
+    /// Runs `walk`, and returns whether no entry has moved meanwhile.
+    pub(super) fn is_steady_during(&self, walk: impl FnOnce()) -> bool {
+        let ended = self.ended_moves.load(Acquire);
+        walk();
+        fence(Acquire);
+        self.begun_moves.load(Relaxed) == ended
     }
 
     /// No key expires before this time.
@@ -109,8 +130,10 @@ impl Deadlines {
         if keys == 0 {
             self.unfile(page);
         } else if new != 0 && new <= time && (new, key) <= (time, &name.key[..]) {
-            self.unfile(page);
-            self.file(&mut page.earliest, keys, new, key);
+            self.move_entries(|| {
+                self.unfile(page);
+                self.file(&mut page.earliest, keys, new, key);
+            });
         } else if old == time && !name.is_stale && *name.key == *key {
             name.is_stale = true;
             self.stale.store(self.stale_entries() + 1, Relaxed);
@@ -119,13 +142,15 @@ impl Deadlines {
 
     /// Searches a page for its earliest key, and gives it that entry in place of any other.
     pub(super) fn refile(&self, page: &mut Page) {
-        self.unfile(page);
-        let mut earliest = std::mem::take(&mut page.earliest);
-        let (keys, first) = page.earliest_key(|held| self.due(held));
-        if let Some((time, key)) = first {
-            self.file(&mut earliest, keys, time, key);
-        }
-        page.earliest = earliest;
+        self.move_entries(|| {
+            self.unfile(page);
+            let mut earliest = std::mem::take(&mut page.earliest);
+            let (keys, first) = page.earliest_key(|held| self.due(held));
+            if let Some((time, key)) = first {
+                self.file(&mut earliest, keys, time, key);
+            }
+            page.earliest = earliest;
+        });
     }
 
     /// Removes the entry of a page, if it has one.

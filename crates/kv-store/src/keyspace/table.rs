@@ -449,8 +449,10 @@ fn divide(shard: &mut Shard, index: usize, Table { deadlines, pages, .. }: &Tabl
     let Some((first, mut second)) = page.divide() else { return };
     assert!(first > *from, "the page from {from} is divided at {first}");
     if deadlines.time_of(page).is_some() {
-        deadlines.refile(page);
-        deadlines.refile(&mut second);
+        deadlines.move_entries(|| {
+            deadlines.refile(page);
+            deadlines.refile(&mut second);
+        });
     }
     insert_tightly(shard, index + 1, (first, Shared::new(second)));
     pages.fetch_add(1, Ordering::Relaxed);
@@ -466,8 +468,10 @@ fn join(shard: &mut Shard, index: usize, Table { deadlines, pages, .. }: &Table)
             shard.remove(left + 1);
             pages.fetch_sub(1, Ordering::Relaxed);
             if deadlines.time_of(&right).is_some() {
-                deadlines.unfile(Shared::make_mut(&mut { right }));
-                deadlines.refile(own(&mut shard[left].1));
+                deadlines.move_entries(|| {
+                    deadlines.unfile(Shared::make_mut(&mut { right }));
+                    deadlines.refile(own(&mut shard[left].1));
+                });
             }
             break;
         }

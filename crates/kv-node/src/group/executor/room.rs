@@ -34,8 +34,7 @@ pub(super) struct Room {
     pool: Option<Pool>,
     /// The data is above the limit by more than one entry evicts.
     pub(super) is_behind: bool,
-    /// The batch counts expired keys that apply has removed since. It must neither refuse nor
-    /// evict.
+    /// The batch may count expired keys that it cannot find. It must neither refuse nor evict.
     pub(super) is_outdated: bool,
     /// The expired keys that the writes so far oblige the executor to remove, if there are any.
     owed: usize,
@@ -165,7 +164,7 @@ impl JobBatch<'_> {
     }
 
     /// Frees memory for an operation that was stopped when it had added `bytes`. Returns whether it
-    /// has removed keys.
+    /// has freed any.
     ///
     /// A transaction or a script that `is_repeated` may go on growing, and gets half as much again,
     /// but at most a quarter of what the limit leaves for other keys.
@@ -175,11 +174,13 @@ impl JobBatch<'_> {
         }
         let more = if is_repeated { (bytes / 2).min((self.room.limit - bytes) / 4) } else { 0 };
         let wanted = bytes + DatabaseCounts::KEY_BYTES + more;
+        let missing = self.missing_bytes(wanted);
         let mut has_removed = false;
         while self.missing_bytes(wanted) > 0 && self.free(wanted).is_some() {
             has_removed = true;
         }
-        has_removed
+        // Expired keys of frozen slots count as free without a removal.
+        has_removed || self.missing_bytes(wanted) < missing
     }
 
     /// Begins an entry, and returns how many of `bytes` have no room.

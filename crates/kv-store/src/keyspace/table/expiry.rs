@@ -114,12 +114,15 @@ impl Table {
         });
     }
 
-    /// As [`Table::visit_all_due`], but passes only the pages that are due, the earliest first. It
-    /// may skip or repeat a page that the writer changes meanwhile.
-    pub(crate) fn visit_first_due(&self, time: u64, mut visit: impl FnMut(&[u8], Held<'_>) -> bool) {
-        self.deadlines.entries.visit(Bound::Unbounded, |entry| {
-            parts(entry).0 <= time && self.visit_due_in(&self.page_of(entry), 0, time, &mut visit)
-        });
+    /// As [`Table::visit_all_due`], but passes only the pages that are due, the earliest first.
+    /// Returns false if the writer has moved entries meanwhile: a page may then have been skipped
+    /// or repeated.
+    pub(crate) fn visit_first_due(&self, time: u64, mut visit: impl FnMut(&[u8], Held<'_>) -> bool) -> bool {
+        self.deadlines.is_steady_during(|| {
+            self.deadlines.entries.visit(Bound::Unbounded, |entry| {
+                parts(entry).0 <= time && self.visit_due_in(&self.page_of(entry), 0, time, &mut visit)
+            });
+        })
     }
 
     /// Calls `visit` for the keys of a random page that are due at any time.

@@ -38,8 +38,6 @@ pub(super) struct Details {
     /// The bytes in the entry so far.
     pub(super) bytes: usize,
     has_gap: bool,
-    /// No stored key or field expires before this time.
-    first_due: u64,
 }
 
 impl Details {
@@ -55,10 +53,9 @@ impl WriteBatch<'_> {
     /// of the batch's revision.
     pub fn add_details(&mut self, limit: usize, summary: &Summary) {
         self.is_detailed = true;
-        let first_due = if summary.has_ended { 0 } else { summary.next_deadline };
         self.role.writer_mut().expect("only the executor makes entries").details =
-            Details { limit, first_due, ..Details::default() };
-        self.allow_expiries(limit / 4);
+            Details { limit, ..Details::default() };
+        self.allow_expiries(limit / 4, summary);
     }
 
     /// Whether this is the executor's batch, and it adds details.
@@ -236,7 +233,7 @@ impl WriteBatch<'_> {
         let is_due = |due: u64| (1..=time).contains(&due);
         match self.source(database, key) {
             Source::Change(change) => is_due(change.due()).then(|| change.item())?,
-            Source::Store if self.role.writer().is_some_and(|it| it.details.first_due <= time) => {
+            Source::Store if self.may_store_due(time) => {
                 self.has_looked_up.set(true);
                 let keys = self.contents.database(database);
                 keys.read(key, self.revision, |_, held| is_due(held.due()).then(|| held.datum().item))?

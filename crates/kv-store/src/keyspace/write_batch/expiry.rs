@@ -19,6 +19,8 @@ use kv_values::feed::detail::Detail;
 
 use super::WriteBatch;
 use crate::keyspace::footprint::Footprint;
+use crate::keyspace::item::Item;
+use crate::keyspace::summary::Summary;
 
 /// The expired keys that an entry removes by itself. Part of the state machine: equal on every
 /// node.
@@ -31,12 +33,24 @@ pub(super) struct Expiries {
     entry_bytes: usize,
     /// See [`WriteBatch::may_have_expired`].
     may_remain: bool,
+    /// No stored key or field expires before this time.
+    first_due: u64,
+    /// The expired keys that [must stay](WriteBatch::is_held_back), with the memory that counts as
+    /// free for them.
+    held_back: BTreeMap<(u8, Bytes), i64>,
 }
 
 impl WriteBatch<'_> {
-    /// Lets entries name expired keys, until they have `entry_bytes`.
-    pub fn allow_expiries(&mut self, entry_bytes: usize) {
-        *self.expiries() = Expiries { entry_bytes, may_remain: true };
+    /// Lets entries name expired keys, until they have `entry_bytes`. `summary` is that of the
+    /// batch's revision.
+    pub fn allow_expiries(&mut self, entry_bytes: usize, summary: &Summary) {
+        let first_due = if summary.has_ended { 0 } else { summary.next_deadline };
+        *self.expiries() = Expiries { entry_bytes, may_remain: true, first_due, ..Expiries::default() };
+    }
+
+    /// Whether the batch's revision may have a key or field that expires until `time`.
+    pub(super) fn may_store_due(&self, time: u64) -> bool {
+        self.role.writer().is_some_and(|writer| writer.expiries.first_due <= time)
     }
 
     fn expiries(&mut self) -> &mut Expiries {
@@ -44,7 +58,7 @@ impl WriteBatch<'_> {
     }
 
     /// Whether expired keys may count against `max_memory`. It holds until
-    /// [`WriteBatch::free_expired`] has named them all.
+    /// [`WriteBatch::free_expired`] has found them all.
     #[inline]
     pub fn may_have_expired(&self) -> bool {
         self.role.writer().is_some_and(|writer| writer.expiries.may_remain)
@@ -66,12 +80,15 @@ impl WriteBatch<'_> {
     }
 
     /// As [`WriteBatch::remove_expired`], and also finds the keys that pending entries have set.
-    /// Returns false if the batch is outdated: apply has removed keys that still count here, and
-    /// only a later revision shows their memory as free.
+    ///
+    /// Returns false if the batch is outdated. Either apply has removed keys that still count here,
+    /// and only a later revision shows their memory as free. Or the search has found nothing, but
+    /// apply has disturbed it. Both end when the pending entries are applied.
     pub fn free_expired(&mut self, mut most: usize) -> bool {
         let has_all = self.name_stored(&mut most) && self.name_pending(&mut most);
         self.end_expiries();
-        let is_outdated = has_all && self.has_unnamed_after(self.revision);
+        let is_outdated =
+            if has_all { self.has_unnamed_after(self.revision) } else { self.change_count() == 0 };
         self.expiries().may_remain = !has_all || is_outdated;
         !is_outdated
     }
@@ -103,21 +120,24 @@ impl WriteBatch<'_> {
         self.pending_mut().replace_growth(&growth);
     }
 
-    /// Returns whether the entry has had room for all keys.
+    /// Returns whether it is certain that no key was left out.
     fn name_stored(&mut self, most: &mut usize) -> bool {
         let contents = self.contents;
         let time = self.time;
+        if !self.may_store_due(time) {
+            return true;
+        }
         let mut has_room = true;
+        let mut is_steady = true;
         for database in 0..DATABASES {
-            let table = contents.database(database).table();
-            if has_room && table.first_due() <= time {
-                table.visit_first_due(time, |key, _| {
+            if has_room {
+                is_steady &= contents.database(database).table().visit_first_due(time, |key, _| {
                     has_room = self.name(database, key, most);
                     has_room
                 });
             }
         }
-        has_room
+        has_room && is_steady
     }
 
     /// Returns whether the entry has had room for all keys.
@@ -133,10 +153,11 @@ impl WriteBatch<'_> {
             return false;
         }
         self.pass_key();
-        let Some(item) = self.due(database, key, self.time).filter(|_| !self.is_held_back(database, key))
-        else {
+        let Some(item) = self.due(database, key, self.time) else { return true };
+        if self.is_held_back(database, key) {
+            self.discount(database, key, item);
             return true;
-        };
+        }
         *most -= 1;
         // The limits on effects and on the disk do not apply.
         self.annotate(match item.lasts(self.time) {
@@ -157,6 +178,26 @@ impl WriteBatch<'_> {
     fn is_held_back(&self, database: u8, key: &[u8]) -> bool {
         let frozen = self.ownership.as_deref().and_then(|own| own.moving(Phase::Frozen));
         self.is_detailed && frozen.is_some_and(|it| it.slots.contains(slot(key)) && !is_hidden(database, key))
+    }
+
+    /// Counts what has expired of a key as free, although it stays. No write changes such a key.
+    fn discount(&mut self, database: u8, key: &[u8], item: Item) {
+        if !self.counts_memory() {
+            return;
+        }
+        let bytes = |item: &Item| item.memory_bytes(database, key).cast_signed();
+        let freed = bytes(&item) - item.at(self.time).as_ref().map_or(0, bytes);
+        let writer = self.role.writer_mut().expect("only the executor counts memory");
+        let before = writer.expiries.held_back.insert((database, Bytes::copy_from_slice(key)), freed);
+        writer.stored_bytes -= freed - before.unwrap_or(0);
+    }
+
+    /// Counts the keys that were held back again, because their slots may no longer be frozen.
+    pub(super) fn forget_held_back(&mut self) {
+        let Some(writer) = self.role.writer_mut() else { return };
+        let held_back = std::mem::take(&mut writer.expiries.held_back);
+        writer.expiries.may_remain |= !held_back.is_empty();
+        writer.stored_bytes += held_back.values().sum::<i64>();
     }
 
     fn end_expiries(&mut self) {

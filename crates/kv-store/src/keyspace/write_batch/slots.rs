@@ -73,6 +73,7 @@ impl WriteBatch<'_> {
         let value = slots::encode(&ownership);
         self.apply(Effect::Set { database: RESERVED_DATABASE, key: OWNERSHIP, value: &value, deadline: 0 });
         self.ownership = Some(Arc::new(ownership));
+        self.forget_held_back();
         self.has_changed_records = true;
     }
 

@@ -1,15 +1,19 @@
 //! The expiry index against a model that sorts all keys, as 0.6.0 does.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use fiber_runtime::sim::SplitMix64;
+use kv_protocol::command::effect::{Effect, put_header};
+use kv_protocol::slots::{self, Decision, Move, Ownership, Slots, Step};
 use moon_testkit::effort::few_or_all;
 use raft_core::replica::StateMachine;
 
 use super::Driver;
 use super::programs::START;
 use super::work::each;
+use crate::keyspace::reserved::{OWNERSHIP, RESERVED_DATABASE};
 use crate::keyspace::{Bounds, Pending, WriteBatch};
 
 /// The keys that the store has in memory, also expired ones, with their deadlines.
@@ -193,7 +197,7 @@ fn a_key_that_is_named_while_an_earlier_entry_removes_it_counts_as_free_once() {
     let (pin, summary) = driver.machine.store().view().pin_with_summary();
     let mut batch =
         WriteBatch::for_reads(&pin, &summary, NOW, bounds).for_writes(&mut pending, &mut entry, START);
-    batch.allow_expiries(usize::MAX);
+    batch.allow_expiries(usize::MAX, &summary);
     for (index, names) in (driver.index + 1..).zip([false, true]) {
         batch.begin(index);
         batch.log_time();
@@ -224,7 +228,73 @@ fn a_batch_is_outdated_when_apply_has_removed_expired_keys_that_it_counts() {
     let mut entry = Vec::new();
     let batch = WriteBatch::for_reads(&pin, &summary, NOW, Bounds::WIDEST);
     let mut batch = batch.for_writes(&mut pending, &mut entry, NOW);
-    batch.allow_expiries(usize::MAX);
+    batch.allow_expiries(usize::MAX, &summary);
     batch.begin(driver.index + 1);
     assert!(!batch.free_expired(usize::MAX) && batch.may_have_expired());
+}
+
+#[test]
+fn a_walk_that_apply_has_made_skip_pages_is_not_taken_for_complete() {
+    const NOW: u64 = START + 1000;
+    const KEYS: usize = 2000;
+    let mut driver = Driver::new();
+    expire_all(&mut driver, KEYS, NOW);
+    let contents = Arc::clone(&driver.machine.contents);
+    let table = contents.database(0).table();
+    let mut found = BTreeSet::new();
+    let is_complete = table.visit_first_due(NOW, |key, _| {
+        if found.is_empty() {
+            // The entries of their pages move behind the walk.
+            driver.effects(START, &format!("MSETEX {KEYS} {} PXAT {}", each(KEYS, "early# v"), NOW - 1));
+        }
+        found.extend(key.starts_with(b"key").then(|| key.to_vec()));
+        true
+    });
+    assert!(found.len() < KEYS && !is_complete, "{} keys", found.len());
+    assert!(table.visit_first_due(NOW, |_, _| true));
+}
+
+#[test]
+fn what_has_expired_in_frozen_slots_counts_as_free_once_although_it_stays_for_readers() {
+    const NOW: u64 = START + 1000;
+    let mut driver = Driver::new();
+    driver.effects(START, "HSET hash lasting v");
+    let lasting_bytes = driver.machine.store().view().memory_bytes();
+    expire_all(&mut driver, 100, NOW);
+    driver.effects(START, &format!("HSETEX hash PXAT {NOW} FIELDS 20 {}", each(20, "field# v")));
+    let expiring_bytes = driver.machine.store().view().memory_bytes() - lasting_bytes;
+
+    let all = Move { number: 1, from: 0, to: 1, slots: Slots::all() };
+    let source = Ownership { slots: Slots::all(), ..Ownership::default() };
+    let frozen = source.after(&Step::Offer(all.clone())).unwrap().after(&Step::Freeze { number: 1 }).unwrap();
+    let mut entry = Vec::new();
+    put_header(&mut entry, Some(START));
+    let record = slots::encode(&frozen);
+    Effect::Set { database: RESERVED_DATABASE, key: OWNERSHIP, value: &record[..], deadline: 0 }
+        .put(&mut entry);
+    driver.apply(std::mem::take(&mut entry).into());
+
+    let (pin, summary) = driver.machine.store().view().pin_with_summary();
+    let bounds = Bounds { memory_bytes: 1, ..Bounds::WIDEST };
+    let mut pending = Pending::default();
+    let mut batch =
+        WriteBatch::for_reads(&pin, &summary, NOW, bounds).for_writes(&mut pending, &mut entry, START);
+    batch.add_details(usize::MAX, &summary);
+    batch.begin(driver.index + 1);
+    let used = batch.excess_bytes(1);
+    for _ in 0..2 {
+        assert!(batch.free_expired(usize::MAX) && !batch.may_have_expired());
+        assert_eq!(batch.change_count(), 0);
+        // The hash has still the form for fields with deadlines.
+        let freed = used - batch.excess_bytes(1);
+        assert!((expiring_bytes - 32..=expiring_bytes).contains(&freed), "{freed} of {expiring_bytes}");
+    }
+
+    batch.set_ownership(frozen.after(&Step::End(all, Decision::Aborted)).unwrap());
+    let thawed = used.saturating_add_signed(batch.growth_bytes());
+    assert!(batch.may_have_expired() && batch.excess_bytes(1) == thawed);
+    batch.seal();
+    batch.begin(driver.index + 2);
+    assert!(batch.free_expired(usize::MAX));
+    assert_eq!(batch.change_count(), 101);
 }
