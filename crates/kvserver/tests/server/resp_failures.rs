@@ -60,7 +60,7 @@ fn each_kind_of_request_is_refused_after_a_failure_and_a_retry_is_served() {
         ("BLPOP k 0; BLPOP k 0", "TRYAGAIN TRYAGAIN"),
         ("SUBSCRIBE c; SUBSCRIBE d", "TRYAGAIN TRYAGAIN"),
         ("CONFIG SET slowlog-max-len 5", "TRYAGAIN"),
-        ("ACL SETUSER ada; RESET; SET k 1", "TRYAGAIN TRYAGAIN TRYAGAIN"),
+        ("ACL SETUSER ada; SET k 1", "TRYAGAIN TRYAGAIN"),
     ] {
         let mut commands: Vec<_> = ["SET fate:overloaded 1"].into_iter().chain(rest.split("; ")).collect();
         assert_eq!(codes(&mut client, &commands).join(" "), format!("TRYAGAIN {expected}"), "{rest}");

@@ -1,10 +1,12 @@
 //! What a shard derives from its entries: the counts by slot, and the expiries that it reports.
 
+use kv_protocol::command::change::{Event, Scope};
 use kv_protocol::command::effect::{Effect, put_header};
 use kv_protocol::slots::{self, Decision, Move, Ownership, SLOTS, Slots, Step, slot};
 
 use super::{Driver, bytes};
 use crate::keyspace::apply_events::ApplyEvent;
+use crate::keyspace::changes::WatchCursor;
 use crate::keyspace::reserved::{OWNERSHIP, RESERVED_DATABASE};
 
 /// Returns how many expiries the entry reports.
@@ -91,4 +93,17 @@ fn a_target_does_not_report_what_has_expired_before_it_owned_the_slots() {
     let owned = importing.after(&Step::Own { number: 1, parts: 0, checksum: 0, time: 5 }).unwrap();
     assert_eq!(apply(&mut driver, 5, [record(&Ownership { handover: 5, ..owned })]), 0);
     assert_eq!(apply(&mut driver, 6, []), 1);
+}
+
+#[test]
+fn a_source_without_a_watch_keeps_the_expiries_that_are_due_only_by_the_clock_of_the_target() {
+    let mut driver = Driver::new();
+    let source = Ownership { slots: Slots::all(), ..Ownership::default() };
+    let frozen = source.after(&Step::Offer(all_slots())).unwrap().after(&Step::Freeze { number: 1 }).unwrap();
+    apply(&mut driver, 1, [set("a", 5), set("later", 6), record(&frozen)]);
+    apply(&mut driver, 2, [record(&frozen.after(&Step::Handover { number: 1, time: 5 }).unwrap())]);
+    let all = Scope { key: bytes(""), is_prefix: true };
+    let store = driver.machine.store();
+    let (changes, _) = store.changes().after(WatchCursor::at(driver.index), &all, 1024).unwrap();
+    assert_eq!(Vec::from_iter(changes.into_iter().map(|it| it.event)), [Event::Removed { key: bytes("a") }]);
 }

@@ -40,17 +40,13 @@ fn a_write_anywhere_in_the_pipeline_forbids_a_retry() {
         with_dead_shard(settings, |cluster| {
             let mut client = cluster.leader(0).connect();
             for (pipeline, expected) in [
-                ("INCR down; INCR up", "NOTEXECUTED -"),
                 ("INCR up; INCR down", "- NOTEXECUTED"),
-                ("INCR down; PUBLISH news 1", "NOTEXECUTED -"),
+                ("PUBLISH news 1; INCR down; INCR up", "- NOTEXECUTED NOTEXECUTED"),
                 ("MULTI; RPUSH jobs 1 2; EXEC; WATCH {down}other", "- - - NOTEXECUTED"),
-                ("BLPOP jobs 0; GET down", "- NOTEXECUTED"),
-                ("GET down; BLPOP jobs 0", "NOTEXECUTED -"),
-                ("MULTI; INCR down; EXEC; INCR up", "- - NOTEXECUTED -"),
+                ("UNWATCH; BLPOP jobs 0; GET down", "- - NOTEXECUTED"),
                 ("SET long LONG | INCR down", "- NOTEXECUTED"),
                 ("INCR up | SET down LONG", "- NOTEXECUTED"),
-                ("SET down LONG | INCR up", "NOTEXECUTED -"),
-                ("GET long; GET down; GET long; GET down; INCR up", "- NOTEXECUTED - NOTEXECUTED -"),
+                ("SET down LONG | INCR up", "NOTEXECUTED NOTEXECUTED"),
                 ("INCR up; EVAL \"return {err='TRYAGAIN mine'}\" 1 up", "- TRYAGAIN"),
             ] {
                 assert_eq!(codes(&mut client, pipeline), expected, "{pipeline}");
@@ -67,7 +63,9 @@ fn a_pipeline_without_an_effect_invites_a_retry() {
         for (pipeline, expected) in [
             ("INCR up", "-"),
             ("INCR down", "CLUSTERDOWN"),
-            ("GET up; INCR down; GET up", "- CLUSTERDOWN -"),
+            ("GET up; INCR down; GET up", "- CLUSTERDOWN TRYAGAIN"),
+            ("INCR down; INCR up", "CLUSTERDOWN TRYAGAIN"),
+            ("GET down; BLPOP jobs 0", "CLUSTERDOWN TRYAGAIN"),
             ("MULTI; INCR down; EXEC", "- - CLUSTERDOWN"),
             ("SET down LONG", "CLUSTERDOWN"),
             ("SET long LONG", "-"),

@@ -10,7 +10,7 @@ use crate::cluster::Layout;
 use crate::scenario::scenario;
 
 #[test]
-fn a_failed_watch_discards_only_a_transaction_with_its_key_or_from_before_its_reply() {
+fn a_refused_watch_discards_the_next_transaction_unless_its_keys_are_watched_again() {
     let ok = || Value::Text("OK".to_owned());
     let execute = |client: &mut Client| {
         assert_eq!(client.call("SET k mine").text(), "QUEUED");
@@ -36,8 +36,10 @@ fn a_failed_watch_discards_only_a_transaction_with_its_key_or_from_before_its_re
             cluster.reconnect(alone);
             cluster.await_health();
             assert_eq!(execute(&mut hasty).error_code(), Some("EXECABORT"));
-            assert_eq!(careless.call("MULTI"), ok());
-            assert_eq!(execute(&mut careless).error_code(), Some("EXECABORT"));
+            for client in [&mut pooled, &mut careless] {
+                assert_eq!(client.call("MULTI"), ok());
+                assert_eq!(execute(client).error_code(), Some("EXECABORT"));
+            }
             assert_eq!(retrying.call("WATCH k"), ok());
             for client in [&mut retrying, &mut hasty, &mut pooled, &mut careless] {
                 assert_eq!(client.call("MULTI"), ok());

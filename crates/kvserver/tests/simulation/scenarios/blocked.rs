@@ -376,6 +376,57 @@ fn a_job_executes_no_command_of_the_clients_that_go_on_waiting() {
 }
 
 #[test]
+fn a_reader_that_no_leader_knows_gets_a_new_entry_or_an_error_for_it() {
+    const ADD: &str = "XADD stream * name job";
+    for (before, meanwhile, is_lost) in [
+        ("PING", ADD.to_owned(), false),
+        (ADD, "XADD stream MAXLEN 1 * name job".to_owned(), false),
+        (ADD, format!("DEL stream\n{ADD}"), false),
+        ("PING", format!("{ADD}\nDEL stream"), true),
+        ("PING", format!("{ADD}\nDEL stream\n{ADD}"), true),
+        (ADD, format!("{ADD}\nXTRIM stream MAXLEN 0"), true),
+        (ADD, format!("{ADD}\nXADD stream MAXLEN 1 * name later"), true),
+    ] {
+        scenario(Layout::default(), |cluster| {
+            cluster.await_health();
+            let node = cluster.followers(0).remove(0);
+            let mut producer = cluster.leader(0).connect();
+            producer.call(before);
+            let mut reader = block(&node, "XREAD BLOCK 0 STREAMS stream $");
+            cluster.isolate(&node);
+            within(SETTLE_TIME, || {
+                (producer.machine.metric("kv_leader_waiters") == 0.0)
+                    .then_some(())
+                    .ok_or("a waiter".to_owned())
+            });
+            producer.call(&meanwhile);
+            cluster.reconnect(&node);
+            if is_lost {
+                assert_eq!(reader.reply().error_code(), Some("UNBLOCKED"), "{meanwhile}");
+            } else {
+                assert_job(&mut reader, 30 * SECOND);
+            }
+        });
+    }
+}
+
+#[test]
+fn a_reader_keeps_waiting_through_a_move_and_a_failover() {
+    scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {
+        let node = cluster.followers(0).remove(0);
+        node.connect().call("XADD {s}old * name earlier");
+        let mut reader = block(&node, "XREAD BLOCK 0 STREAMS {s}old {s}new $ $");
+        cluster.move_slot("{s}", 1).unwrap();
+        cluster.await_moves();
+        assert_eq!(reader.receive(SECOND), Err(Silence::TimedOut));
+        cluster.leader(1).kill();
+        assert_eq!(reader.receive(10 * SECOND), Err(Silence::TimedOut));
+        node.connect().call("XADD {s}new * name job");
+        assert_job(&mut reader, 5 * SECOND);
+    });
+}
+
+#[test]
 fn readers_get_an_entry_that_is_removed_at_once_and_the_end_of_their_stream() {
     scenario(Layout::default(), |cluster| {
         let mut producer = cluster.leader(0).connect();

@@ -4,6 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::time::Duration;
 
 use fiber_runtime::net::TcpStream;
+use fiber_runtime::sim::network;
 use fiber_runtime::time;
 
 use super::scenario;
@@ -177,6 +178,98 @@ fn invalidations_reach_a_receiver_at_another_node_until_it_leaves() {
         writer.call("SET price 2");
         assert_eq!(reader.reply().texts(), ["tracking-redir-broken"]);
         assert!(reader.call("CLIENT TRACKINGINFO").texts().contains(&"broken_redirect"));
+    });
+}
+
+/// Runs `body` with a reader at the leader that has tracking with `options`, and its receiver: at
+/// the same node, and then at another one.
+fn with_redirect(options: &str, body: impl Fn(&Cluster, Client, Client) + Sync) {
+    for is_near in [true, false] {
+        scenario(Layout::default(), |cluster| {
+            let node = if is_near { cluster.leader(0) } else { cluster.followers(0).remove(0) };
+            let (receiver, id) = with_id(node.connect());
+            let mut reader = cluster.leader(0).connect();
+            assert_eq!(reader.call(&format!("CLIENT TRACKING ON {options} REDIRECT {id}")).text(), "OK");
+            body(cluster, reader, receiver);
+        });
+    }
+}
+
+#[test]
+fn a_receiver_with_resp3_needs_no_subscription() {
+    for options in ["", "BCAST", "OPTOUT", "NOLOOP"] {
+        with_redirect(options, |cluster, mut reader, mut receiver| {
+            receiver.call("HELLO 3");
+            for _ in 0..2 {
+                reader.call("GET price");
+                cluster.followers(0)[1].connect().call("INCR price");
+                assert_eq!(receiver.reply().texts(), ["invalidate", "price"], "{options}");
+            }
+            assert_eq!(receiver.call("PING").text(), "PONG");
+        });
+    }
+}
+
+#[test]
+fn an_idle_connection_with_resp3_can_be_killed() {
+    scenario(Layout::default(), |cluster| {
+        let (mut idle, id) = with_id(cluster.leader(0).connect());
+        idle.call("HELLO 3");
+        assert_eq!(cluster.leader(0).connect().call(&format!("CLIENT KILL ID {id}")), Value::Integer(1));
+        assert_eq!(idle.receive(SECOND), Err(Silence::Closed));
+    });
+}
+
+#[test]
+fn a_receiver_that_subscribes_later_gets_the_earlier_invalidations() {
+    with_redirect("BCAST", |cluster, mut reader, mut receiver| {
+        cluster.leader(0).connect().call("INCR price");
+        assert_eq!(receiver.receive(SECOND), Err(Silence::TimedOut));
+        assert_eq!(receiver.call("SUBSCRIBE __redis__:invalidate").texts()[0], "subscribe");
+        assert_eq!(receiver.reply().texts(), ["message", "__redis__:invalidate", "price"]);
+        assert_eq!(reader.call("GET price").text(), "1");
+    });
+}
+
+#[test]
+fn a_reader_is_disconnected_if_its_receiver_does_not_listen() {
+    for requests in [
+        "PING",
+        "SUBSCRIBE __redis__:invalidate\nUNSUBSCRIBE",
+        "HELLO 3\nRESET",
+        "QUIT",
+        "HELLO 3\nBLPOP a 0",
+    ] {
+        with_redirect("", |cluster, mut reader, mut receiver| {
+            receiver.send(requests);
+            while receiver.receive(SECOND).is_ok() {}
+            reader.call("GET price");
+            cluster.leader(0).connect().call("INCR price");
+            assert_eq!(reader.receive(SECOND), Err(Silence::Closed), "{requests}");
+        });
+    }
+}
+
+#[test]
+fn a_reader_with_resp2_and_without_a_receiver_is_disconnected_at_its_first_invalidation() {
+    scenario(Layout::default(), |cluster| {
+        let mut reader = cluster.leader(0).connect();
+        reader.call("CLIENT TRACKING ON\nGET price");
+        cluster.leader(0).connect().call("INCR price");
+        assert_eq!(reader.receive(SECOND), Err(Silence::Closed));
+    });
+}
+
+#[test]
+fn a_redirected_invalidation_does_not_overtake_the_reply_to_its_read() {
+    with_redirect("", |cluster, mut reader, mut receiver| {
+        receiver.call("SUBSCRIBE __redis__:invalidate");
+        cluster.members(0).iter().for_each(|node| node.disk().set_sync_latency(SECOND / 20, SECOND / 20));
+        // `WATCH` splits the batch, so the second write begins after the invalidation.
+        network::set_splits(false);
+        reader.send("GET price\nINCR price\nWATCH price\nINCR other\nGET price");
+        assert_eq!(receiver.reply().texts(), ["message", "__redis__:invalidate", "price"]);
+        (0..5).for_each(|index| assert!(reader.receive(SECOND / 50).is_ok(), "reply {index} is late"));
     });
 }
 

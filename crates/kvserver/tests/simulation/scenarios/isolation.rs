@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_rpc::{Channel, ChannelConfig};
+use fiber_runtime::sim::network;
 use fiber_runtime::time;
 use kv_protocol::wire::proto::{KvRelayClient, RelayRequest};
 
@@ -148,24 +149,24 @@ fn every_command_is_answered_at_once_with_each_other_shard_down() {
 }
 
 #[test]
-fn a_pipeline_goes_on_after_a_request_for_a_dead_shard() {
+fn a_request_for_a_dead_shard_fails_the_rest_of_its_pipeline_and_no_more() {
     with_shards(3, 1, |cluster| {
         let mut client = cluster.leader(0).connect();
         cluster.leader(2).crash();
         // The first round waits for the timeout.
         for limit in [Duration::from_secs(7), AT_ONCE] {
             let requests = [
-                ("INCR {c}", false),
-                ("PUBLISH news 1", true),
+                ("INCR {a}", true),
                 ("INCR {b}", true),
-                ("BLPOP {c}jobs 0", false),
-                ("DBSIZE", false),
-                ("INCR {a}", true),
-                ("MSET {b} 1 {c} 1", false),
+                ("INCR {c}", false),
+                ("PUBLISH news 1", false),
                 ("INCR {b}", false),
-                ("INCR {a}", true),
+                ("BLPOP {a}jobs 0", false),
+                ("DBSIZE", false),
+                ("INCR {a}", false),
             ];
             let end = time::now() + limit;
+            network::set_splits(false);
             client.send(&requests.map(|(request, _)| request).join("\n"));
             for (request, is_served) in requests {
                 let reply = client.reply();
@@ -173,6 +174,7 @@ fn a_pipeline_goes_on_after_a_request_for_a_dead_shard() {
                 assert!(time::now() < end, "{request} is late");
             }
         }
+        assert_eq!([client.call("GET {a}").number(), client.call("GET {b}").number()], [2, 2]);
     });
 }
 

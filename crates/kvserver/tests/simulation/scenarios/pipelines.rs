@@ -7,7 +7,7 @@ use fiber_runtime::sim::network;
 use fiber_runtime::time;
 
 use super::scenario;
-use crate::client::{Client, Value};
+use crate::client::{Client, Silence, Value};
 use crate::cluster::{Cluster, Layout};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -61,6 +61,11 @@ fn a_pipeline_that_is_resent_writes_to_its_own_databases() {
             assert!(!refused.contains('-'), "{refused}");
             cluster.reconnect(&node);
             cluster.await_health();
+            if refused.starts_with("UNKNOWN") {
+                // That code invites no retry.
+                assert_eq!(client.receive(SECOND), Err(Silence::Closed));
+                client = node.connect();
+            }
             assert_eq!(codes(&mut client, PIPELINE), "- - - - -");
             assert_eq!([0, 1, 2].map(|database| keys_in(cluster, database)), ["a", "b", "c"]);
         });
@@ -85,33 +90,68 @@ fn a_late_reply_does_not_wait_for_the_next_request_of_its_pipeline() {
     });
 }
 
+/// Sends a request after a long pause, and checks that the connection ends without executing it.
+#[track_caller]
+fn assert_ends(client: &mut Client, request: &str) {
+    time::sleep(2 * SECOND);
+    client.send(request);
+    while let Ok(reply) = client.receive(SECOND) {
+        assert!(reply.is_unavailable(), "{request}: {reply:?}");
+    }
+    assert_eq!(client.receive(SECOND), Err(Silence::Closed), "{request}");
+}
+
 #[test]
-fn a_failed_pipeline_keeps_its_database_its_user_and_its_protocol() {
-    without_first_shard(|client| {
-        for change in
-            ["SELECT 1", "AUTH app pw", "HELLO 3 AUTH app pw", "RESET", "MULTI\nAUTH app pw\nSELECT 1\nEXEC"]
-        {
-            let refused = codes(client, &format!("{REFUSED}\n{change}"));
-            assert!(!refused.ends_with('-'), "{change}: {refused}");
-            let info = client.call("CLIENT INFO");
-            for field in [" db=0 ", " user=default ", " resp=2 "] {
-                assert!(info.text().contains(field), "{change}: {info:?}");
+fn no_other_request_follows_a_refused_change_of_the_connection() {
+    without_first_shard(|first| {
+        for change in [
+            "SELECT 1",
+            "AUTH app pw",
+            "HELLO 3 AUTH app pw",
+            "RESET",
+            "MULTI\nAUTH app pw\nSELECT 1\nEXEC",
+            "MULTI\nCLIENT TRACKING OFF\nEXEC",
+        ] {
+            for request in ["INCR k", "ACL WHOAMI"] {
+                let mut client = first.machine.connect();
+                let refused = codes(&mut client, &format!("{REFUSED}\n{change}"));
+                assert!(!refused.ends_with('-'), "{change}: {refused}");
+                assert_ends(&mut client, request);
             }
         }
     });
 }
 
 #[test]
-fn no_write_follows_a_refused_select_in_a_later_piece_of_its_pipeline() {
+fn a_connection_that_cannot_change_back_is_closed_after_its_replies() {
+    without_first_shard(|first| {
+        for (there, back) in [("SELECT 1", "SELECT 0"), ("AUTH app pw", "RESET"), ("HELLO 3", "HELLO 2")] {
+            let mut client = first.machine.connect();
+            let replies = codes(&mut client, &format!("{there}\n{REFUSED}\n{back}\nECHO more"));
+            assert_eq!(replies.matches('-').count(), 1, "{there}: {replies}");
+            assert_eq!(client.receive(SECOND), Err(Silence::Closed), "{there}");
+        }
+    });
+}
+
+#[test]
+fn a_refused_select_closes_a_connection_without_replies() {
     without_first_shard(|client| {
-        // The longer gap needs a pipeline of some length.
-        for (writes, gap) in [(1, SECOND / 20), (100, SECOND / 2), (5000, SECOND / 2)] {
+        client.send(&format!("CLIENT REPLY OFF\n{REFUSED}\nSELECT 1\nCLIENT REPLY ON"));
+        assert_eq!(client.receive(10 * SECOND), Err(Silence::Closed));
+    });
+}
+
+#[test]
+fn no_write_follows_a_refused_select_in_a_later_piece_of_its_pipeline() {
+    without_first_shard(|first| {
+        for writes in [1, 100, 5000] {
+            let mut client = first.machine.connect();
             let piece = vec!["INCR k"; writes].join("\n");
             client.send(&format!("{REFUSED}\nSELECT 1\n{piece}"));
-            time::sleep(gap);
-            client.send(&piece);
-            (0..2 + 2 * writes).for_each(|index| assert!(client.reply().is_unavailable(), "{index}"));
-            assert_eq!(client.call("GET k"), Value::Null);
+            assert_ends(&mut client, &piece);
+            assert_eq!([first.call("GET k"), first.call("SELECT 1\nGET k")], [Value::Null, Value::Null]);
+            first.call("SELECT 0");
         }
     });
 }
@@ -131,16 +171,16 @@ fn a_pipeline_of_many_requests_has_no_hole_between_its_pieces() {
 }
 
 #[test]
-fn a_request_for_a_dead_shard_keeps_the_database_for_its_retry() {
+fn a_request_for_a_dead_shard_refuses_the_change_of_database_after_it() {
     scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {
         cluster.move_slot("far", 1).unwrap();
         cluster.await_moves();
         cluster.members(1).iter().for_each(|machine| machine.kill());
-        let mut client = cluster.leader(0).connect();
         for change in ["SELECT 1", "SELECT 1", "MULTI\nSELECT 1\nEXEC"] {
+            let mut client = cluster.leader(0).connect();
             let refused = codes(&mut client, &format!("SET far 1\n{change}"));
             assert!(!refused.ends_with('-'), "{change}: {refused}");
-            assert!(client.call("CLIENT INFO").text().contains(" db=0 "), "{change}");
+            assert_ends(&mut client, "SET near 1");
         }
     });
 }
@@ -176,6 +216,16 @@ fn a_transaction_that_is_not_executed_changes_neither_the_database_nor_the_user(
         assert_eq!(client.call("MULTI\nAUTH app pw\nSELECT 1\nEXEC"), Value::Null);
         assert_eq!(client.call("ACL WHOAMI").text(), "default");
         assert_eq!(client.call("GET k").text(), "1");
+    });
+}
+
+#[test]
+fn a_transaction_that_is_not_executed_closes_a_connection_whose_tracking_it_has_ended() {
+    scenario(Layout::default(), |cluster| {
+        let mut client = cluster.leader(0).connect();
+        client.call("HELLO 3\nCLIENT TRACKING ON\nWATCH k\nSET k 1");
+        assert_eq!(client.call("MULTI\nCLIENT TRACKING OFF\nEXEC"), Value::Null);
+        assert_eq!(client.receive(SECOND), Err(Silence::Closed));
     });
 }
 

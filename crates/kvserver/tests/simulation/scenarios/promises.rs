@@ -52,6 +52,33 @@ fn a_pause_outlasts_a_failover_and_ends_at_its_timeout() {
 }
 
 #[test]
+fn a_pause_outlasts_the_restart_of_all_nodes_until_it_is_ended() {
+    for shards in [1, 2] {
+        scenario(Layout { shards, ..Layout::default() }, |cluster| {
+            let restart = || {
+                cluster.machines().iter().for_each(|machine| machine.kill());
+                cluster.machines().iter().for_each(|machine| cluster.boot(machine));
+                cluster.await_health();
+            };
+            if shards > 1 {
+                cluster.move_slot("k", 1).unwrap();
+                cluster.await_moves();
+            }
+            cluster.await_health();
+            assert_eq!(cluster.leader(0).connect().call("CLIENT PAUSE 600000 WRITE").text(), "OK");
+            restart();
+            let mut client = cluster.leader(shards - 1).connect();
+            assert!(client.call("INCR k").is_unavailable());
+            assert!(cluster.clerk(0).put("k", "5").is_err());
+            assert_eq!(client.call("CLIENT UNPAUSE").text(), "OK");
+            assert_eq!(client.call("INCR k"), Value::Integer(1));
+            restart();
+            assert_eq!(cluster.leader(0).connect().call("INCR k"), Value::Integer(2));
+        });
+    }
+}
+
+#[test]
 fn a_pause_in_a_transaction_begins_after_its_writes() {
     scenario(Layout::default(), |cluster| {
         cluster.await_health();

@@ -49,6 +49,10 @@ fn follow(run: &Run, key: &str, is_complete: impl Fn(&[Value]) -> bool) {
         while reply == Err(Silence::TimedOut) && !is_complete(&seen) {
             reply = client.receive(POLL);
         }
+        // A leader that has loaded a snapshot cannot tell whether an absent stream has existed.
+        if seen.is_empty() && reply.as_ref().is_ok_and(|it| it.error_code() == Some("UNBLOCKED")) {
+            continue;
+        }
         if let Ok(Outcome::Done(streams)) = reply.map(Outcome::of) {
             seen.extend(streams.items().iter().flat_map(|stream| stream.items()[1].items()).cloned());
         } else {
