@@ -124,7 +124,7 @@ pub(crate) fn run(session: &Session, action: &ShardCommand) -> Result<u8, CtlErr
     let (request, &Flags { dry_run, no_wait }) = match action {
         ShardCommand::List => {
             let report = clerk.run(Clerk::shards)?;
-            unshown_warnings(&report).for_each(|line| warning!("{line}"));
+            report.warnings.iter().for_each(|line| warning!("{line}"));
             show(output, &report);
             return Ok(OK);
         }
@@ -150,7 +150,8 @@ pub(crate) fn run(session: &Session, action: &ShardCommand) -> Result<u8, CtlErr
     }
     let sent = request.clone();
     let mut report = clerk.run(move |clerk| clerk.change_shards(&sent, dry_run))?;
-    for line in unshown_warnings(&report) {
+    // The table shows the present problem.
+    for line in report.warnings.iter().filter(|line| **line != report.problem) {
         // The other requests accept their consequences, or are judged by their outcome below.
         if request == ReshardRequest::Enable { warning!("{line}") } else { note!("{line}") }
     }
@@ -385,11 +386,6 @@ fn settle(
 
 fn interrupted(why: &str) -> ClerkError {
     ClerkError::OutcomeUnknown { reason: format!("{why}. The slots go on moving when the nodes run") }
-}
-
-/// Returns the warnings of a report without its present problem, which the table shows.
-fn unshown_warnings(report: &Report) -> impl Iterator<Item = &String> {
-    report.warnings.iter().filter(|warning| **warning != report.problem)
 }
 
 fn show(output: &Output, report: &Report) {

@@ -499,10 +499,12 @@ fn a_full_target_keeps_the_slots_at_their_source_and_says_why() {
     let fill = (0..7).flat_map(|number| ["a", "b"].map(|tag| format!("SETRANGE {{{tag}}}{number} 100000 x")));
     assert!(pipeline(&mut client, fill).iter().all(|reply| *reply == Reply::Integer(100_001)));
     shards.kvctl("move 15495 --to 0 --no-wait");
-    wait_until("the problem", TIMEOUT, || shards.kvctl("list")["problem"].as_str().unwrap().contains("OOM"));
+    wait_until("the problem", TIMEOUT, || {
+        shards.kvctl("list --accept-warnings")["problem"].as_str().unwrap().contains("OOM")
+    });
     expect(&mut client, &["DBSIZE => 14", "STRLEN {a}6 => 100001"]);
     pipeline(&mut client, (0..7).map(|number| format!("DEL {{b}}{number}")));
-    wait_until("the move", TIMEOUT, || shards.kvctl("list")["is_settled"] == true);
+    wait_until("the move", TIMEOUT, || shards.kvctl("list --accept-warnings")["is_settled"] == true);
     expect(&mut shards.cluster(0), &["DBSIZE => 7"]);
 }
 
