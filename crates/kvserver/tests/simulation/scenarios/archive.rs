@@ -230,6 +230,9 @@ fn retention_removes_old_objects_only_behind_a_whole_base() {
         std::fs::remove_file(&foreign).expect("an object of another cluster stays");
         assert!(value_at(cluster, moments[10]).unwrap_err().contains("is before the archive"));
         assert_eq!(value_at(cluster, moments[40]).unwrap(), "value");
+        let reader = archive.reader();
+        let inventory = kv_archive::inventory::Inventory::read(&reader.bucket, &reader.shards[&0]).unwrap();
+        assert_eq!(inventory.lost_bases().unwrap(), [], "what retention removes is not lost");
 
         let objects = archive.objects();
         let mut bases = objects.iter().filter(|name| name.contains("/base/"));
