@@ -1,7 +1,7 @@
 //! `History`: the passwords that the user `default` has had.
 //!
 //! Each node has a configuration of its own, which may be of any age. With the history, a node can
-//! tell a new password from one that the cluster has replaced.
+//! distinguish a new password from one that the cluster has replaced.
 //!
 //! The record stores it in the layout of a user that is turned off, under a name that no command
 //! can give to a user. So a release that knows no history reads the record, and keeps the history
