@@ -4,7 +4,7 @@
 //! In a cluster with shards, each shard has its own leader to ask. Any node sends a request on to
 //! the right shard, so the map only saves a redirect.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -68,7 +68,7 @@ struct Known {
     /// The members of each shard. Those of a removed one stay: it may have the outcome of a write.
     members: BTreeMap<ShardId, Vec<Target>>,
     /// The clocks of the nodes that were asked. A write names its deadline on that of its receiver.
-    clocks: HashMap<Target, Arc<ReceiverClock>>,
+    clocks: Vec<(Target, Arc<ReceiverClock>)>,
 }
 
 #[derive(Debug, Default)]
@@ -305,7 +305,14 @@ impl Endpoints {
     }
 
     fn clock(&self, node: &Target) -> Arc<ReceiverClock> {
-        self.known.lock(|known| Arc::clone(known.clocks.entry(node.clone()).or_default()))
+        self.known.lock(|Known { clocks, .. }| {
+            if let Some((_, clock)) = clocks.iter().find(|(own, _)| own == node) {
+                return Arc::clone(clock);
+            }
+            let clock = Arc::<ReceiverClock>::default();
+            clocks.push((node.clone(), Arc::clone(&clock)));
+            clock
+        })
     }
 
     /// The way to a node for commands. They belong to the trace that the program works in, if there

@@ -1,6 +1,6 @@
-//! Deadlines of the writes that a clerk or a node sends. A timeout would begin anew when its request
-//! arrives, however long that has lain in a broken link or in a frozen node. So a write names its
-//! deadline on the monotonic clock of the *receiver*:
+//! Deadlines of the writes that a clerk or a node sends. A timeout would begin anew when its
+//! request arrives, however long that has lain in a broken link or in a frozen node. So a write
+//! names its deadline on the monotonic clock of the *receiver*:
 //!
 //! ```text
 //!   sender                                        receiver

@@ -13,8 +13,8 @@ use kv_protocol::slots::Slots;
 /// Stands for commands that the log does not have. No client gets it.
 pub const UNKNOWN: &[u8] = b"*1\r\n$7\r\nUNKNOWN\r\n";
 
-/// `XDEL` with this ID marks a consumer group, which no command copies. No entry has this ID, so the
-/// command changes nothing. The node of the reader removes it, or refuses the call.
+/// `XDEL` with this ID marks a consumer group, which no command copies. No entry has this ID, so
+/// the command changes nothing. The node of the reader removes it, or refuses the call.
 pub const GROUP_MARK: &[u8] = b"0-0";
 
 /// A command takes no further element from this number of words on.

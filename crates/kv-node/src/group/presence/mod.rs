@@ -319,7 +319,8 @@ fn count_subscribers(write_batch: &mut WriteBatch<'_>, registration: u64, words:
     Ok(integer(write_batch.seen_revision()))
 }
 
-/// Returns the [parts](encode_reply) of a reply, and logs them if its command has changed something.
+/// Returns the [parts](encode_reply) of a reply, and logs them if its command has changed
+/// something.
 fn answer(write_batch: &mut WriteBatch<'_>, request_id: u64, parts: Vec<Reply>) -> Reply {
     if write_batch.effect_bytes() > 0 {
         log_reply(write_batch, request_id, &parts);
