@@ -199,8 +199,14 @@ impl Archiver {
             let mut builder = LogBuilder::new(index - 1, Link::of(&before));
             builder.push(&own);
             // The time differs from that in the name which both nodes have used.
-            let (name, object) = builder.finish(newest.timeline, newest.time_ms + 1, false);
-            self.bucket.put(&name.to_string(), &object)?;
+            for time_ms in newest.time_ms + 1.. {
+                let (name, object) = builder.finish(newest.timeline, time_ms, false);
+                // The other node may have contradicted first, and its object must stay.
+                if self.bucket.list(&name.to_string())?.is_empty() {
+                    self.bucket.put(&name.to_string(), &object)?;
+                    break;
+                }
+            }
         }
         Ok(())
     }
