@@ -2,9 +2,9 @@
 //!
 //! ```text
 //!   BLPOP, BRPOP, BLMPOP          the elements return to their end of the list
-//!   BZPOPMIN, BZPOPMAX, BZMPOP    the members return with their scores, unless they were added
-//! again   BLMOVE, BRPOPLPUSH            the element moves back, if the destination still has it
-//! XREADGROUP                    the group returns to the first entry, unless it has read further
+//!   BZPOPMIN, BZPOPMAX, BZMPOP    the members return with their scores, unless they were added again
+//!   BLMOVE, BRPOPLPUSH            the element moves back, if the destination still has it
+//!   XREADGROUP                    the group returns to the first entry, unless it has read further
 //! ```
 //!
 //! A pop removes a key that it empties, and with it the TTL. So the reply travels with the
