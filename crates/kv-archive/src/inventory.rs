@@ -1,5 +1,5 @@
-//! What an archive is expected to have. A listing alone cannot tell a lost base from one that
-//! retention has removed, so each shard has empty objects that say so.
+//! What an archive is expected to have. A listing alone cannot distinguish a lost base from one
+//! that retention has removed, so each shard has empty objects that say so.
 //!
 //! ```text
 //!   CLUSTER/SHARD/inventory/BEGAN-GROUP-INDEX-TIME   this base was uploaded, and is not pruned
@@ -8,8 +8,8 @@
 //!
 //! The writer records a base after it has read it back, and retention removes the record before the
 //! base. So the oldest record says how far retention has pruned, and a crash between two of these
-//! steps never looks like a loss. The records lie outside the timelines, so they outlast the loss of
-//! a whole one. Bases of releases up to 0.7.0 have none.
+//! steps never looks like a loss. The records lie outside the timelines, so they outlast the loss
+//! of a whole one. Bases of releases up to 0.7.0 have none.
 
 use std::collections::BTreeSet;
 use std::io;

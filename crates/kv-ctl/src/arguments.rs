@@ -287,7 +287,8 @@ pub(crate) enum Command {
     ///
     /// The source is verified first. If it is damaged, nothing is written. The ACL users come
     /// before the keys, and each key appears whole, in one step. Without --force, a key that the
-    /// cluster has stays as it is: if its value differs, the key is named, and the exit status is 4.
+    /// cluster has stays as it is: if its value differs, the key is named, and the exit status
+    /// is 4.
     ///
     /// With --database, the keys go into that database, beside the keys that the cluster has.
     #[command(after_help = restore::EXAMPLES)]

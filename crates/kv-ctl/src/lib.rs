@@ -50,9 +50,8 @@ use kv_protocol::slots::Slots;
 use kv_protocol::wire::Extent;
 use kv_store::acl::record;
 use kv_transfer::load::{LoadFlags, Policy};
-use kv_transfer::restore::run_one;
 use kv_transfer::terminal::take_warning;
-use kv_transfer::users::Access;
+use kv_transfer::users::{Access, run_one};
 use kv_transfer::{backup, export, follow, import, redis, say, scan};
 
 use arguments::{Arguments, Command};

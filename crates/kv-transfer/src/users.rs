@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use clap::Args;
 use fiber_rpc::tls::ClientTls;
-use kv_client::{Clerk, ClerkConfig, Credentials};
+use kv_client::{Clerk, ClerkConfig, ClerkError, Credentials};
 use kv_process::runtime::date::unix_time;
 use kv_protocol::command::{Call, Error, Program, Reply};
 use kv_protocol::password::Password;
@@ -24,7 +24,6 @@ use kv_store::keyspace::{RESERVED_DATABASE, USERS};
 use redis::cmd;
 
 use crate::redis::{Connection, ServerAddress, is_error, typed};
-use crate::restore::run_one;
 use crate::servers::Info;
 
 /// The name of a guest begins with this.
@@ -355,6 +354,16 @@ impl Access {
 fn change(clerk: &Clerk, edit: impl Fn(&Directory) -> Result<Directory, String>) -> Result<(), Error> {
     let edit = |users: &Directory| Ok((Some(edit(users)?), ()));
     record::change(|program| run_one(clerk, program), &Password::default(), None, edit).map(drop)
+}
+
+/// Executes a program that reads or changes the users.
+pub fn run_one(clerk: &Clerk, program: Program) -> Result<Reply, Error> {
+    let replies = clerk.replies(&[program]);
+    let mut replies = replies.map_err(|error| match error {
+        ClerkError::OutcomeUnknown { reason } => Error::OutcomeUnknown { reason },
+        error => Error::Rejected { message: error.to_string() },
+    })?;
+    Ok(replies.pop().expect("each program has a reply"))
 }
 
 #[cfg(test)]

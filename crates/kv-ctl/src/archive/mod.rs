@@ -35,7 +35,8 @@ pub(crate) enum ArchiveCommand {
     /// Read all objects of an archive; fails if one is damaged or missing, if nobody has accepted a
     /// gap, or if the latest moment of all shards cannot be restored
     Verify(Address),
-    /// Accept the present gaps and lost bases of an archive, so that `verify` fails only for new ones
+    /// Accept the present gaps and lost bases of an archive, so that `verify` fails only for new
+    /// ones
     Accept(Address),
     /// Have each shard of the running cluster upload a new base, and wait until it is read back
     Base,

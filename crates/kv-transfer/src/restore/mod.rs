@@ -17,8 +17,7 @@ use std::path::Path;
 use bytes::Bytes;
 use clap::Args;
 use kv_archive::bucket::BucketError;
-use kv_client::{Clerk, ClerkError};
-use kv_protocol::command::{Error, Program, Reply};
+use kv_client::Clerk;
 use kv_protocol::slots::{Slots, slot};
 use kv_protocol::wire::Extent;
 use kv_store::acl::Directory;
@@ -343,14 +342,4 @@ pub fn open_backup(path: &Path) -> Result<File, String> {
         return Err(format!("{name} is no complete backup: {advice}"));
     }
     Ok(file)
-}
-
-/// Executes a program that reads or changes the users.
-pub fn run_one(clerk: &Clerk, program: Program) -> Result<Reply, Error> {
-    let replies = clerk.replies(&[program]);
-    let mut replies = replies.map_err(|error| match error {
-        ClerkError::OutcomeUnknown { reason } => Error::OutcomeUnknown { reason },
-        error => Error::Rejected { message: error.to_string() },
-    })?;
-    Ok(replies.pop().expect("each program has a reply"))
 }

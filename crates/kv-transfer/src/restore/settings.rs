@@ -10,8 +10,8 @@ use kv_protocol::command::{Call, Program, Reply};
 use kv_store::keyspace::RESERVED_DATABASE;
 use kv_store::keyspace::reserved::{self, SETTING};
 
-use super::run_one;
 use crate::load::Loaded;
+use crate::users::run_one;
 
 /// The settings of a source.
 #[derive(Default)]

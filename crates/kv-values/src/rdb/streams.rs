@@ -79,7 +79,7 @@ fn producers<R: BufRead>(
         source.each(|source| {
             let message = source.string()?;
             let id = id(source)?;
-            // For `IDMPAUTO`, Redis names a message by a hash of 16 bytes, which is not this store's.
+            // For `IDMPAUTO`, Redis names a message by its own hash, of 16 bytes.
             let entry = stream.read().entry(id).filter(|_| message.len() == 16);
             let hashed_bytes = entry.as_ref().map_or(0, |pairs| pairs.0.len());
             let digest = entry.map(message_digest);
