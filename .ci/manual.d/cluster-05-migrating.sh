@@ -6,7 +6,6 @@ moon() { redis-cli $REDIS "$@"; }
 
 follow docs/start/migrating.md#prepare
 old_redis acl setuser migrated on '>PASSWORD' '~*' +get >/dev/null
-follow docs/start/migrating.md#copy-the-users
 
 mkfifo input
 python3 "$root/tests/migration/jobs.py" redis://192.0.2.1:6379 rediss://192.0.2.10:21930 "$CA" <input >jobs.log 2>&1 &
@@ -38,6 +37,6 @@ says hello moon get greeting
 follow docs/reference/import-export.md#export-to-redis
 
 old_redis shutdown nosave
-rm dump.rdb
+rm dump.rdb old-redis.conf
 moon del queue:waiting queue:done >/dev/null
 says 1 moon acl deluser migrated

@@ -3,6 +3,7 @@
 follow docs/operate/backups.md#back-up
 follow docs/operate/backups.md#start-an-empty-cluster
 follow docs/operate/backups.md#load-the-backup
+kvctl -f new.conf restore monday.backup --users --force >/dev/null
 begin docs/reference/backup-reference.md#backups
 redis-server --port 6380 --save '' --requirepass "$REDISCLI_AUTH" >/dev/null &
 wait_until redis-cli -p 6380 ping

@@ -17,6 +17,8 @@ has_users 192.0.2.13 'Ada Edsger value'
 follow docs/operate/backups.md#end-the-rehearsal
 follow docs/operate/archive.md#bring-back-some-keys
 has_users 192.0.2.10 'new Edsger'
+kvctl archive accept "$ARCHIVE" >"$printed"
+grep -q 'lost bases: 0' "$printed"
 follow docs/operate/archive.md#verify
 grep -q 'problems: 0' "$printed"
 follow docs/operate/archive.md#order-a-base-or-make-room

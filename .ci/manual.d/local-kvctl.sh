@@ -11,6 +11,9 @@ for command in get put append delete incr cas scan expire persist ttl batch txn 
     kvserver ctl help "$command" >/dev/null
 done
 kvctl help txn >/dev/null
+kvctl put $'draft:a\nb' text >/dev/null
+kvctl scan draft: --keys-only | xargs -r -d '\n' kvctl delete --escaped -- >"$printed"
+[ "$(cat "$printed")" = 1 ]
 kvctl -f kv.conf status >/dev/null 2>&1
 kvctl top --count 1 >/dev/null
 # The status 4 is a degraded store: this machine may have little free space.
