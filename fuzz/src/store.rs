@@ -15,8 +15,8 @@ use kv_protocol::command::Reply;
 use kv_protocol::source::{Link, Source, Step};
 use kv_store::keyspace::{Bounds, Pending, SubscriberCounts, WriteBatch};
 use kv_store::machine::KvMachine;
-use kv_store::replication::append_only::{CommandReader, Manifest};
 use kv_values::rdb;
+use kv_values::replication::append_only::{CommandReader, Manifest};
 use kvserver::redis_server;
 
 use super::node::{Client, HTTP_PORT, REDIS_PORT, exchange, with_new_node};

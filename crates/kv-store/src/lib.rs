@@ -21,5 +21,4 @@ pub mod machine;
 pub mod pace;
 pub mod per_thread;
 pub mod redis;
-pub mod replication;
 pub mod requests;

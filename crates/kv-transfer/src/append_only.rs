@@ -19,7 +19,7 @@ use kv_node::storage::append_only::AppendOnly;
 use kv_process::runtime::date::CLOCK;
 use kv_store::machine::{Replay, ReplayError, Tail};
 use kv_store::redis::renames::Renames;
-use kv_store::replication::append_only::AofError;
+use kv_values::replication::append_only::AofError;
 
 use crate::files;
 use crate::load::LoadError;

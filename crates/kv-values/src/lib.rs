@@ -1,5 +1,6 @@
 //! The values of `kvserver`: strings and collections in memory, the budget that they count against,
-//! and their form in RDB files and in the feed of changes. It has no socket, file, clock or thread.
+//! and their form in RDB files, in the feed of changes and in the replication stream of Redis. It
+//! has no socket, file, clock or thread.
 //!
 //! **This crate is internal**, and any release may change it.
 #![forbid(unsafe_code)]
@@ -19,6 +20,9 @@ pub mod double;
 pub mod feed;
 pub mod float;
 pub mod gauge;
+pub mod keyset;
+pub mod quicksort;
 pub mod rdb;
+pub mod replication;
 pub mod tunable;
 pub mod value;

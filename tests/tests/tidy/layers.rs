@@ -65,10 +65,10 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
     (
         "kv-values",
         &[
-            &["budget", "checksum", "clock", "contain", "double", "float", "tunable"],
+            &["budget", "checksum", "clock", "contain", "double", "float", "quicksort", "tunable"],
             &["gauge"],
             &["value"],
-            &["feed", "rdb"],
+            &["feed", "keyset", "rdb", "replication"],
         ],
     ),
     (
@@ -76,7 +76,6 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
         &[
             &["hash", "pace", "per_thread"],
             &["keyspace"],
-            &["replication"],
             &["redis"],
             &["acl", "legacy", "requests"],
             &["machine"],

@@ -22,8 +22,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use kv_process::durable::{self, replace};
-use kv_store::replication::append_only::Manifest;
 use kv_values::rdb::Target;
+use kv_values::replication::append_only::Manifest;
 
 use super::ledger;
 

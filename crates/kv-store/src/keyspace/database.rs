@@ -23,13 +23,13 @@ use kv_protocol::command::KeyPage;
 use kv_protocol::command::position::{POSITION_BITS, hash};
 use kv_protocol::command::read::KeyPageBuilder;
 use kv_protocol::command::reserved::RESERVED_DATABASE;
+use kv_values::keyset::KeySet;
 use kv_values::value::Mover;
 
 use super::footprint::Footprint;
 use super::horizon::Horizon;
 use super::item::{Datum, Item};
 use super::key::HashedKey;
-use super::keyset::KeySet;
 use super::names::Names;
 use super::page::{Held, HeldValue, Version};
 use super::past::Past;

@@ -18,8 +18,9 @@
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, fence};
 
+use kv_values::keyset::KeySet;
+
 use super::due::{Earliest, entry, parts};
-use super::keyset::KeySet;
 use super::page::{Held, Page};
 
 /// Only the writer changes the index, under the lock of the page that it passes. The atomics

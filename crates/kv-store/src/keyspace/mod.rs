@@ -57,7 +57,6 @@ pub mod footprint;
 pub(crate) mod horizon;
 pub(crate) mod item;
 pub mod key;
-mod keyset;
 mod names;
 pub mod page;
 mod past;

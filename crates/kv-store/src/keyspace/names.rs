@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fiber_runtime::sync::{Mutex, Spin};
+use kv_values::keyset::{KeySet, Sorter};
 use kv_values::tunable::Tunable;
 
-use super::keyset::{KeySet, Sorter};
 use super::table::Table;
 
 /// An index without readers is dropped when the changes exceed half the number of its keys by

@@ -12,6 +12,7 @@ use kv_protocol::command::Outcome;
 use kv_protocol::source::{Link, Phase, Source};
 use kv_values::clock::Clock;
 use kv_values::rdb::{RdbError, Reader};
+use kv_values::replication::append_only::{AofError, CommandReader};
 use raft_core::core::EntryId;
 
 use super::KvMachine;
@@ -19,7 +20,6 @@ use super::entries::alone;
 use crate::keyspace::{Bounds, Pending, Pin, SubscriberCounts, WriteBatch};
 use crate::redis::renames::Renames;
 use crate::redis::replay::Applier;
-use crate::replication::append_only::{AofError, CommandReader};
 
 /// The time of the machine, in milliseconds since 1970.
 const FROZEN_MS: u64 = 1;

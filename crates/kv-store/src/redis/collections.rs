@@ -7,6 +7,7 @@ use std::ops::{Deref, DerefMut, Range};
 use kv_protocol::command::random;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::turn;
+use kv_values::quicksort::sort_part;
 use kv_values::value::record::{RECORD_BYTES, Record};
 use kv_values::value::{Builder, Collection, Editor, Kind, Pace, Value};
 
@@ -409,4 +410,20 @@ pub(super) fn sorted<T>(
     order: impl Fn(&T, &T) -> Ordering,
 ) -> Vec<T> {
     Pace::new(&|| change(batch)).sort(&mut items, order).map_or_else(Vec::new, |()| items)
+}
+
+/// Returns `items` with the `wanted` ranks as Redis sorts them. Returns none if the write batch is
+/// stopped.
+pub(super) fn sorted_as_source<T>(
+    batch: &WriteBatch<'_>,
+    mut items: Vec<T>,
+    wanted: &Range<usize>,
+    order: impl Fn(&T, &T) -> Ordering,
+) -> Vec<T> {
+    if wanted.start == 0 && wanted.end >= items.len() {
+        return sorted(batch, items, order);
+    }
+    let metered = |one: &T, other: &T| if change(batch) { order(one, other) } else { Ordering::Equal };
+    sort_part(&mut items, wanted, &metered);
+    if batch.affords(0) { items } else { Vec::new() }
 }

@@ -8,13 +8,13 @@ use kv_protocol::command::stop::Stop;
 use kv_protocol::slots::{self, FIRST_SHARD};
 use kv_protocol::source::{FOLLOW, FOLLOW_LOAD, Link, Phase, Source, Step, WayBack, WayBackStep};
 use kv_values::rdb::payload::foreign_type;
+use kv_values::replication::stream::take_unit;
 
 use super::missing::lack;
 use super::shards::require_no_keys;
 use super::skipped::{self, NEEDS_SKIPPED};
 use super::spec::*;
 use super::{ErrorReply, Reply, Result, Route, Words, WriteBatch, execute, find, optional, parse_integer};
-use crate::replication::stream::take_unit;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {

@@ -7,9 +7,8 @@ use kv_protocol::decimal::fixed_point;
 use kv_values::float::Float;
 use kv_values::value::{Collection, Kind, record};
 
-use super::collections::{metered, replies, sorted, store};
+use super::collections::{metered, replies, sorted, sorted_as_source, store};
 use super::number::{NOT_A_FLOAT, parse_double};
-use super::quicksort::sorted_as_source;
 use super::sorted_sets::{Addition, set};
 use super::spec::*;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count};

@@ -26,7 +26,6 @@ mod local;
 mod manual;
 pub mod monitor;
 pub(crate) mod programs;
-mod quicksort;
 pub mod renames;
 pub(crate) mod replay;
 mod reserved_keys;

@@ -5,11 +5,10 @@ use kv_protocol::table::keys::sort_values;
 use kv_values::value::record::{ordinal, split_deadline};
 use kv_values::value::{Collection, Kind, Value};
 
-use super::collections::{change, metered, replies, sorted, store};
+use super::collections::{change, metered, replies, sorted, sorted_as_source, store};
 use super::cross_slot::has_foreign_pattern;
 use super::extent::{Extent, Output};
 use super::number::parse_bound;
-use super::quicksort::sorted_as_source;
 use super::spec::*;
 use super::{
     AsWords, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, optional, parse_integer, wrong_type,

@@ -15,7 +15,7 @@ use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::{Scope, time};
 use kv_protocol::slots::Slots;
 use kv_protocol::source::{Fork, Link, Source, Step};
-use kv_store::replication::stream::{Command, take_unit};
+use kv_values::replication::stream::{Command, take_unit};
 
 use super::history::History;
 use super::master::{Master, Position, acknowledge};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use fiber_runtime::net::TcpStream;
 use fiber_runtime::time;
-use kv_store::replication::stream::take_unit;
 use kv_values::rdb::{Part, Reader};
+use kv_values::replication::stream::take_unit;
 use kv_values::value::Value;
 
 use crate::machine::{Machine, RESP_PORT};

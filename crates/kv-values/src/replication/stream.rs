@@ -1,6 +1,6 @@
 //! Reads the stream of a master: arrays of bulk strings, and nothing else.
 
-use kv_values::value::parse_integer;
+use crate::value::parse_integer;
 
 /// Most bytes of one command, or of one transaction with all its commands. One entry of the log
 /// holds its effects, and one frame carries it there.

@@ -7,9 +7,8 @@ use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 use std::ops::Range;
 
-use kv_values::tunable::Tunable;
-
 use super::{Block, Keys, entry};
+use crate::tunable::Tunable;
 
 /// The bytes of keys and their positions at which a run ends. The sort of a run does not yield.
 const RUN_BYTES: Tunable = Tunable::new(512 << 10, &[4 << 10, 64]);
@@ -19,7 +18,7 @@ const TURN_KEYS: usize = 4096;
 
 /// Takes different keys in any order.
 #[derive(Default)]
-pub(crate) struct Sorter {
+pub struct Sorter {
     bytes: Vec<u8>,
     spans: Vec<Range<u32>>,
     runs: Vec<Run>,
@@ -52,7 +51,8 @@ impl Run {
 }
 
 impl Sorter {
-    pub(crate) fn push(&mut self, key: &[u8]) {
+    #[inline]
+    pub fn push(&mut self, key: &[u8]) {
         let start = self.bytes.len() as u32;
         self.bytes.extend_from_slice(key);
         self.spans.push(start..self.bytes.len() as u32);
@@ -71,7 +71,7 @@ impl Sorter {
         self.runs.push(Run { blocks, ..Run::default() });
     }
 
-    pub(in crate::keyspace) fn finish(mut self) -> Keys {
+    pub fn finish(mut self) -> Keys {
         self.end_run();
         let mut runs: BinaryHeap<_> =
             self.runs.into_iter().filter_map(|mut run| run.advance().then_some(Reverse(run))).collect();

@@ -8,26 +8,8 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use super::WriteBatch;
-use super::collections::{change, sorted};
-
-/// Returns `items` with the `wanted` ranks as Redis sorts them. Returns none if the write batch is
-/// stopped.
-pub(super) fn sorted_as_source<T>(
-    batch: &WriteBatch<'_>,
-    mut items: Vec<T>,
-    wanted: &Range<usize>,
-    order: impl Fn(&T, &T) -> Ordering,
-) -> Vec<T> {
-    if wanted.start == 0 && wanted.end >= items.len() {
-        return sorted(batch, items, order);
-    }
-    let metered = |one: &T, other: &T| if change(batch) { order(one, other) } else { Ordering::Equal };
-    sort_part(&mut items, wanted, &metered);
-    if batch.affords(0) { items } else { Vec::new() }
-}
-
-fn sort_part<T>(items: &mut [T], wanted: &Range<usize>, order: &impl Fn(&T, &T) -> Ordering) {
+/// Sorts `items` until those with the `wanted` ranks are in order.
+pub fn sort_part<T>(items: &mut [T], wanted: &Range<usize>, order: &impl Fn(&T, &T) -> Ordering) {
     let mut parts = Vec::new();
     parts.push(0..items.len());
     while let Some(Range { start, end }) = parts.pop() {
@@ -35,7 +17,7 @@ fn sort_part<T>(items: &mut [T], wanted: &Range<usize>, order: &impl Fn(&T, &T) 
         if end <= wanted.start || start >= wanted.end {
             continue;
         } else if part.len() < 7 {
-            // `sort_by` may panic if the order changes, as it does when a write batch is stopped.
+            // `sort_by` may panic if the order changes, as it does when a command is stopped.
             for next in 1..part.len() {
                 let greater = part[..next].iter().rev().take_while(|item| order(item, &part[next]).is_gt());
                 let first = next - greater.count();

@@ -21,11 +21,11 @@ use std::ops::Bound;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::codec::put_varint;
 use kv_protocol::command::random;
-use kv_values::value::Mover;
 use smallvec::SmallVec;
 
+use crate::value::Mover;
 use blocks::Blocks;
-pub(crate) use sorter::Sorter;
+pub use sorter::Sorter;
 
 /// Most keys in a block. Its first byte holds their number.
 const MAX_KEYS: usize = 64;
@@ -48,7 +48,7 @@ const MIN_GROWTH_BYTES: usize = 32;
 /// - The first lower bound is the empty string, so that every key has a block.
 /// - Keys of a block are not below its lower bound, and below the next one.
 /// - Only the first block may be empty.
-pub(super) struct KeySet {
+pub struct KeySet {
     blocks: Spin<Blocks>,
 }
 
@@ -64,17 +64,24 @@ impl std::fmt::Debug for KeySet {
     }
 }
 
+impl Default for KeySet {
+    fn default() -> KeySet {
+        KeySet::new()
+    }
+}
+
 impl KeySet {
-    pub(super) fn new() -> KeySet {
+    pub fn new() -> KeySet {
         KeySet { blocks: Spin::new(Blocks::empty()) }
     }
 
-    pub(super) fn len(&self) -> usize {
+    #[inline]
+    pub fn len(&self) -> usize {
         self.blocks.lock(|blocks| blocks.keys())
     }
 
     /// Adds a key. False if it was there.
-    pub(super) fn insert(&self, key: &[u8]) -> bool {
+    pub fn insert(&self, key: &[u8]) -> bool {
         self.blocks.lock(|blocks| {
             let mut divided = None;
             let is_new = blocks.change(key, |_, block| {
@@ -90,14 +97,14 @@ impl KeySet {
     }
 
     /// Sets the keys of a set that has none.
-    pub(super) fn fill(&self, keys: Keys) {
+    pub fn fill(&self, keys: Keys) {
         assert_eq!(self.len(), 0, "a set is filled once");
         let filled = Blocks::from_iter(keys.finish());
         self.blocks.lock(|blocks| *blocks = filled);
     }
 
     /// Removes a key. False if it was not there.
-    pub(super) fn remove(&self, key: &[u8]) -> bool {
+    pub fn remove(&self, key: &[u8]) -> bool {
         self.blocks.lock(|blocks| {
             if blocks.keys() == 0 {
                 return false;
@@ -133,12 +140,12 @@ impl KeySet {
     }
 
     /// Calls `read` with the smallest key, under the lock.
-    pub(super) fn first<T>(&self, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    pub fn first<T>(&self, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
         self.blocks.lock(|blocks| Some(read(blocks.iter().find_map(|(_, block)| entry(block, 1))?.rest)))
     }
 
     /// Returns a key at random, each about as likely as the others. It may fail to find one.
-    pub(super) fn sample(&self) -> Option<Vec<u8>> {
+    pub fn sample(&self) -> Option<Vec<u8>> {
         /// A block is taken with the probability of how full it is, and the last one in any case.
         const DRAWS: usize = 8;
         self.blocks.lock(|blocks| {
@@ -153,18 +160,18 @@ impl KeySet {
 
     /// Moves the chosen ones of some blocks from a lower bound on, and advances `from`. Returns
     /// whether the set has more.
-    pub(super) fn relocate(&self, from: &mut Vec<u8>, mover: &mut Mover<'_>) -> bool {
+    pub fn relocate(&self, from: &mut Vec<u8>, mover: &mut Mover<'_>) -> bool {
         self.blocks.lock(|blocks| blocks.relocate(from, mover))
     }
 
-    pub(super) fn clear(&self) {
+    pub fn clear(&self) {
         let empty = Blocks::empty();
         drop(self.blocks.lock(|blocks| std::mem::replace(blocks, empty)));
     }
 
     /// Calls `visit` for each key from `from` on, in ascending order, until it returns false. A key
     /// that is added or removed meanwhile may be visited or not; every other one is visited once.
-    pub(super) fn visit(&self, from: Bound<&[u8]>, mut visit: impl FnMut(&[u8]) -> bool) {
+    pub fn visit(&self, from: Bound<&[u8]>, mut visit: impl FnMut(&[u8]) -> bool) {
         let (mut from, mut is_after) = match from {
             Bound::Unbounded => (Lower::new(), false),
             Bound::Included(key) => (Lower::from(key), false),
@@ -197,7 +204,7 @@ impl KeySet {
 
 /// Ascending keys for [`KeySet::fill`].
 #[derive(Default)]
-pub(super) struct Keys {
+pub struct Keys {
     blocks: Vec<(Lower, Block)>,
     /// The lower bound of the block that is being written.
     lower: Lower,
@@ -205,7 +212,7 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    pub(super) fn push(&mut self, key: &[u8]) {
+    fn push(&mut self, key: &[u8]) {
         let shared = common(&self.last.last, key);
         let is_full = |bytes: usize| usize::from(self.last.keys) == MAX_KEYS || bytes > MAX_BYTES;
         if self.last.keys > 0 && is_full(self.last.entries.len() + key.len() - shared) {
@@ -302,7 +309,7 @@ fn entry(block: &[u8], at: usize) -> Option<Entry<'_>> {
 
 /// Reads a number that [`put_varint`] has written at `at`. Gives the offset behind it, too.
 #[inline]
-pub(super) fn varint(bytes: &[u8], mut at: usize) -> (usize, usize) {
+fn varint(bytes: &[u8], mut at: usize) -> (usize, usize) {
     if bytes[at] < 0x80 {
         return (usize::from(bytes[at]), at + 1);
     }
@@ -467,11 +474,13 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
+    #[inline]
     fn new(block: &'a [u8]) -> Walk<'a> {
         Walk { block, at: 1, key: Vec::new() }
     }
 
     /// Goes on to the next key. False at the end.
+    #[inline]
     fn advance(&mut self) -> bool {
         let Some(next) = entry(self.block, self.at) else { return false };
         self.key.truncate(next.shared);
@@ -565,7 +574,7 @@ mod tests {
 
     #[test]
     fn a_set_agrees_with_a_model() {
-        kv_values::tunable::use_small_limits();
+        crate::tunable::use_small_limits();
         for seed in 1..=few_or_all(2, 10) {
             let mut random = SplitMix64::new(seed);
             let set = KeySet::new();

@@ -5,10 +5,10 @@ use std::ops::Bound;
 
 use fiber_runtime::cache::prefetch;
 use kv_protocol::command::random;
-use kv_values::value::Mover;
-use kv_values::value::record::ordinal_of;
 
 use super::{Block, Lower, MAX_BYTES};
+use crate::value::Mover;
+use crate::value::record::ordinal_of;
 
 /// Defragmentation builds the tree of up to this number of blocks anew, in about a millisecond. The
 /// nodes of a larger tree stay where they are.
@@ -40,10 +40,12 @@ impl Blocks {
         Blocks::from_iter([(Lower::new(), vec![0])])
     }
 
+    #[inline]
     pub(super) fn len(&self) -> usize {
         self.bounds.len()
     }
 
+    #[inline]
     pub(super) fn keys(&self) -> usize {
         self.keys
     }
@@ -135,6 +137,7 @@ impl Blocks {
         false
     }
 
+    #[inline]
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Lower, &Block)> {
         self.by_bound.iter().map(|(lower, (block, _))| (&lower.2, block))
     }
