@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kv_protocol::command::program::Reply;
 
 use crate::keyspace::WriteBatch;
+use crate::redis::counters::counter;
 use crate::redis::expiry::Deadline;
 use crate::redis::number::{self, NOT_A_FLOAT};
 use crate::redis::{
@@ -91,7 +92,7 @@ pub(super) fn setrange(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 
 /// `INCRBYFLOAT` takes only short decimal numbers.
 pub(super) fn incrbyfloat(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let (value, deadline) = strings::counter(batch, words.get(1), NOT_A_FLOAT.into())?;
+    let (value, deadline) = counter(batch, words.get(1), NOT_A_FLOAT.into())?;
     if value.len().max(words.get(2).len()) > MAX_FLOAT_BYTES {
         return Err(NOT_A_FLOAT.into());
     }

@@ -38,6 +38,7 @@ mod wanted;
 pub(crate) mod bitfield;
 pub(crate) mod bits;
 mod connection;
+pub(crate) mod counters;
 mod evaluated;
 pub(crate) mod expiry;
 mod follow;
