@@ -192,7 +192,7 @@ pub struct Config {
 }
 
 /// What reading a configuration has found beside its values.
-struct Findings {
+struct Observations {
     /// The variables that name no key.
     ignored: Vec<String>,
     remarks: Vec<String>,
@@ -239,7 +239,7 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Config, Vec<String>), ConfigError> {
-        let (config, Findings { ignored, mut remarks, relative_paths }) =
+        let (config, Observations { ignored, mut remarks, relative_paths }) =
             Config::assemble(file, text, environment, flags)?;
         relative_paths.iter().try_for_each(RelativePath::check)?;
         let remark = |name: String| {
@@ -269,7 +269,7 @@ impl Config {
         text: &str,
         environment: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<(Config, Findings), ConfigError> {
+    ) -> Result<(Config, Observations), ConfigError> {
         let (mut assignments, mut remarks) = file::parse(file, text)?;
         let mut ignored = Vec::new();
         for (name, value) in environment {
@@ -396,7 +396,7 @@ impl Config {
             });
         }
         settings.advertised = advertised;
-        Ok((Config { nodes, settings }, Findings { ignored, remarks, relative_paths }))
+        Ok((Config { nodes, settings }, Observations { ignored, remarks, relative_paths }))
     }
 }
 

@@ -2,7 +2,6 @@
 //! directory of that file, so the file means the same store in every working directory. Those of
 //! flags and variables start at the working directory, as in any program.
 
-use std::any::Any;
 use std::path::{Path, PathBuf};
 
 use crate::{Assignments, ConfigError, Origin, Settings};
@@ -57,14 +56,6 @@ pub(crate) fn anchor(settings: &mut Settings, file: &Path, assignments: &Assignm
         }
     }
     relative
-}
-
-/// Returns the value of a key if it is a path.
-pub(crate) fn as_path(value: &mut dyn Any) -> Option<&mut PathBuf> {
-    match value.is::<PathBuf>() {
-        true => value.downcast_mut(),
-        false => value.downcast_mut::<Option<PathBuf>>()?.as_mut(),
-    }
 }
 
 /// Whether a directory has the data directory of a node. It may have one if it cannot be read.

@@ -20,12 +20,11 @@ use kv_values::rdb::Target;
 use crate::endpoint::Endpoint;
 use crate::modes::{LeaseUse, LogFormat, SyncMode, TlsClients};
 use crate::nodes::Advertised;
-use crate::paths::as_path;
 use crate::redis_values::{BindAddresses, FileMode, SavePoints};
 use crate::share::Share;
 use crate::shown::Shown as _;
 use crate::stored::{Declared, Stored, declared};
-use crate::values::{bytes, choice, count, milliseconds, switch, zone};
+use crate::values::{as_path, bytes, choice, count, milliseconds, switch, zone};
 
 /// One key that is not about a single node.
 #[derive(Clone, Copy, Debug)]

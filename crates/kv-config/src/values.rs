@@ -1,6 +1,8 @@
 //! What values may be: numbers, durations, sizes, switches. Letter case does not matter in units
 //! and words.
 
+use std::any::Any;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// A number between `least` and `most`.
@@ -114,4 +116,12 @@ pub(crate) fn zone(text: &str) -> Result<Option<String>, String> {
         ));
     }
     Ok(Some(text.to_ascii_lowercase()).filter(|text| !text.is_empty() && text != "none"))
+}
+
+/// Returns the value of a key if it is a path.
+pub(crate) fn as_path(value: &mut dyn Any) -> Option<&mut PathBuf> {
+    match value.is::<PathBuf>() {
+        true => value.downcast_mut(),
+        false => value.downcast_mut::<Option<PathBuf>>()?.as_mut(),
+    }
 }

@@ -217,7 +217,7 @@ impl Database {
                     return false;
                 }
                 let goes_on = self.resolve_newest(record.held(), u64::MAX, |revision, held| {
-                    visit(record.key(), Profile::of(usage, revision, held))
+                    visit(record.key(), held.profile(usage, revision))
                 });
                 left = if goes_on == Some(false) { 0 } else { left - 1 };
                 true
@@ -229,7 +229,7 @@ impl Database {
 
     /// Returns the profile of a key at a revision, with its present usage.
     pub(super) fn profile(&self, key: HashedKey<'_>, at: u64) -> Option<Profile> {
-        let read = |revision, held: HeldValue<'_>| Profile::of(Usage::UNKNOWN, revision, held);
+        let read = |revision, held: HeldValue<'_>| held.profile(Usage::UNKNOWN, revision);
         let (usage, newest) = self.newest.read_usage(key.hash, key.bytes, |newest, usage| {
             (usage, (newest.revision <= at).then(|| self.resolve_newest(newest, at, read)))
         })?;

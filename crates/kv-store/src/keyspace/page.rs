@@ -24,7 +24,7 @@ use kv_values::value::{Collection, Kind, Mover, Outline, Progress, Value};
 
 use super::due::Earliest;
 use super::item::{Datum, Item};
-use super::usage::Usage;
+use super::usage::{Profile, TOKEN_MARK, Usage};
 
 /// A page with more records is divided.
 const MAX_RECORDS: usize = 48;
@@ -93,6 +93,12 @@ impl<'a> Held<'a> {
 }
 
 impl<'a> HeldValue<'a> {
+    #[inline]
+    pub(super) fn profile(self, usage: Usage, revision: u64) -> Profile {
+        let is_token = self.kind.is_none() && self.value.starts_with(TOKEN_MARK);
+        Profile { usage, revision, deadline: self.deadline, is_token }
+    }
+
     #[inline]
     pub(crate) fn string(value: &'a [u8], deadline: u64) -> HeldValue<'a> {
         HeldValue { kind: None, value, outline: None, deadline, hash: None, datum: None }

@@ -5,8 +5,6 @@
 
 use kv_protocol::command::random;
 
-use super::page::HeldValue;
-
 /// The memory for one key, with the unused room of its list.
 pub(crate) const USAGE_BYTES: usize = size_of::<Usage>() + 2;
 
@@ -90,11 +88,3 @@ pub struct Profile {
 
 /// Begins the value of a key that holds a reply of `ONCE`.
 pub(crate) const TOKEN_MARK: &[u8] = b"\xffonce\x01";
-
-impl Profile {
-    #[inline]
-    pub(super) fn of(usage: Usage, revision: u64, held: HeldValue<'_>) -> Profile {
-        let is_token = held.kind.is_none() && held.value.starts_with(TOKEN_MARK);
-        Profile { usage, revision, deadline: held.deadline, is_token }
-    }
-}

@@ -305,7 +305,7 @@ pub(in crate::resp) fn empty_inbox(inbox: &Inbox, push_queue: &PushQueue) {
     }
 }
 
-/// Whether a client can tell a redirected invalidation from a reply.
+/// Whether a client can distinguish a redirected invalidation from a reply.
 fn listens(push_queue: &PushQueue) -> bool {
     push_queue.version() == Version::Three || push_queue.is_subscribed()
 }

@@ -50,7 +50,7 @@ impl WriteBatch<'_> {
             Source::Change(change) => {
                 let now = self.tick.unwrap_or_default();
                 let usage = stored().map_or(Usage::new(now), |stored| stored.usage.written(now));
-                Some(Profile::of(usage, change.index(), change.value(&mut None)?))
+                Some(change.value(&mut None)?.profile(usage, change.index()))
             }
             Source::Flush(_) => None,
             Source::Store => stored(),

@@ -2,7 +2,7 @@
 //!
 //! A leader that knows the reader serves it before the next write. But after a failover, a move or
 //! a lost reply, no leader knows the reader for a moment, and an entry may be added and removed
-//! meanwhile. So the node sends the checkpoints back with the command, and the leader compares them.
+//! meanwhile. So the node sends the checkpoints back with the command for the leader to compare.
 //!
 //! ```text
 //!   XREAD CHECKPOINTS bytes BLOCK 0 STREAMS ...
