@@ -503,9 +503,11 @@ impl Cluster {
         let load = |file: &PathBuf| {
             let (mut config, _) = Config::load(file, [], [])?;
             // With `--data`, the nodes have the secret of the machine where the file does not say.
-            let places = [file.with_file_name(""), config.settings.data.clone(), Settings::default().data];
-            let mut places = places.into_iter().map(|data| Settings { data, ..config.settings.clone() });
-            if let Some(settings) = places.find(|settings| settings.machine_secret_file().exists()) {
+            let directories =
+                [file.with_file_name(""), config.settings.data.clone(), Settings::default().data];
+            let mut candidates =
+                directories.into_iter().map(|data| Settings { data, ..config.settings.clone() });
+            if let Some(settings) = candidates.find(|settings| settings.machine_secret_file().exists()) {
                 config.settings = settings;
             }
             Ok::<_, ConfigError>(config)
