@@ -3,7 +3,7 @@
 # addresses, and shard 1 is lost. No key of the backup is lost.
 # shellcheck disable=SC2086
 moon() { redis-cli $REDIS "$@"; }
-has_all_keys() { [ "$(moon exists key{1..100})" = 100 ]; }
+has_all_keys() { [ "$(printf 'exists key%s\n' {1..100} | moon | grep -cx 1)" = 100 ]; }
 on() { # command, last number of an address...
     local machine
     for machine in "${@:2}"; do ssh "192.0.2.$machine" "$1" || return; done

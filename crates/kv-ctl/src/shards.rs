@@ -33,7 +33,7 @@ pub(crate) enum ShardCommand {
     /// Make the cluster shard 0, which owns all slots. This cannot be undone
     ///
     /// From then on, a command whose keys have different slots fails with CROSSSLOT. It is refused
-    /// if clients have sent such requests, or if a node cannot tell because it does not answer or
+    /// if clients have sent such requests, or if a node cannot know because it does not answer or
     /// has restarted.
     Enable {
         /// Enable sharding even if that may break applications

@@ -110,8 +110,7 @@ impl<'a> Reader<'a> {
         within(SETTLE_TIME, || {
             self.client = Some(pick(&self.run.cluster.data_members(0)).connect());
             while self.step("").ok_or("a healthy cluster refuses CHANGES")? > 0 {}
-            let stored = ask_healthy(self.run, &format!("SELECT {DATABASE}\nKEYS {PATTERN}"));
-            let stored = BTreeSet::from_iter(stored.texts().into_iter().map(str::to_owned));
+            let stored = scan(|request| Some(ask_healthy(self.run, request))).expect("each page has a reply");
             let is_equal = self.copy.as_ref() == Some(&stored);
             is_equal.then_some(()).ok_or(format!("the copy is {:?}, and the store {stored:?}", self.copy))
         });
@@ -141,8 +140,7 @@ impl<'a> Reader<'a> {
             self.copy = None;
         }
         if self.copy.is_none() {
-            let keys = self.ask(&format!("SELECT {DATABASE}\nKEYS {PATTERN}"))?;
-            self.copy = Some(keys.texts().into_iter().map(str::to_owned).collect());
+            self.copy = Some(scan(|request| self.ask(request))?);
         }
         let reply = self.ask(&format!("CHANGES {} {} {block}", self.cursor.as_ref()?, self.options))?;
         let [cursor, changes] = reply.items() else { panic!("CHANGES returns {reply:?}") };
@@ -180,6 +178,20 @@ impl<'a> Reader<'a> {
     /// Returns the reply to the last line, unless a fault prevents it.
     fn ask(&mut self, request: &str) -> Option<Value> {
         ask_changes(self.run, &mut self.client, request)?.map_err(|Gone| self.cursor = None).ok()
+    }
+}
+
+/// Returns the keys of this workload, unless a page has no reply. Shards may refuse `KEYS`.
+fn scan(mut ask: impl FnMut(&str) -> Option<Value>) -> Option<BTreeSet<String>> {
+    let mut keys = BTreeSet::new();
+    let mut cursor = "0".to_owned();
+    loop {
+        let page = ask(&format!("SELECT {DATABASE}\nSCAN {cursor} MATCH {PATTERN} COUNT 1000"))?;
+        keys.extend(page.items()[1].texts().into_iter().map(str::to_owned));
+        cursor = page.items()[0].text().to_owned();
+        if cursor == "0" {
+            return Some(keys);
+        }
     }
 }
 
