@@ -144,7 +144,7 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Counting costs a lookup of each key that is set.
-    fn counts_memory(&self) -> bool {
+    pub(super) fn counts_memory(&self) -> bool {
         self.role.is_executor() && self.bounds.memory_bytes > 0
     }
 
