@@ -195,7 +195,7 @@ fn no_command_takes_a_user_out_of_its_databases() {
             (r#"EVAL "redis.call('SELECT', 0) return redis.call('GET', KEYS[1])" 1 k"#, "ERR"),
             (r#"EVAL "return redis.call('MOVE', KEYS[1], 0)" 1 k"#, "ERR"),
             (r#"EVAL "redis.call('SELECT', 2) return redis.call('SET', KEYS[1], 1)" 1 k"#, "-"),
-            ("FLUSHDB\nPSYNC ? -1", "- NOPERM"),
+            ("FLUSHDB\nPSYNC ? -1", if cluster.layout.shards > 1 { "CROSSSLOT NOPERM" } else { "- NOPERM" }),
         ] {
             app.send(lines);
             assert_eq!(app.codes(lines), expected, "{lines}");
