@@ -14,7 +14,7 @@ use kv_protocol::command::program::MAX_PROGRAMS;
 use kv_protocol::command::stop::OVER_BUDGET;
 use kv_protocol::command::{Error, Program, Refusal, Reply};
 use kv_protocol::slots::{Redirect, Routes, ShardId};
-use kv_store::redis::{CROSS_SLOT, Route};
+use kv_store::redis::{CROSS_SLOT, CrossSlotEffect, Route};
 use kv_values::budget::{Part, Scratch};
 
 use super::Shards;
@@ -48,7 +48,8 @@ pub(super) enum Mode {
 
 /// Whether an answer refuses, because of the shards, a request that one Redis would execute.
 pub fn is_refused_by_shards(answer: &Answer<Program>) -> bool {
-    matches!(answer, Ok(Reply::Error(error)) if error.starts_with("CROSSSLOT ") || error == NOT_LOCAL)
+    const STARTS: [&str; 4] = ["CROSSSLOT ", "ERR with shards, ", "ERR SWAPDB is not allowed", NOT_LOCAL];
+    matches!(answer, Ok(Reply::Error(error)) if STARTS.iter().any(|start| error.starts_with(start)))
 }
 
 /// Growing pauses between attempts, until a deadline.
@@ -150,7 +151,7 @@ impl Shards {
     fn route(&self, batch: &[Program], &options: &RequestOptions, mode: Mode) -> Vec<Answer<Program>> {
         let mut routes =
             batch.iter().take(MAX_PROGRAMS).map(|program| Route::of(program, mode != Mode::Cluster));
-        let slots: Vec<Option<u16>> = match routes.next() {
+        let mut slots: Vec<Option<u16>> = match routes.next() {
             None => return Vec::new(),
             Some(Route::MultiShard) if mode == Mode::Split => {
                 return vec![self.run_multi_shard(&batch[0], options)];
@@ -172,6 +173,13 @@ impl Shards {
                 [first].into_iter().chain(others).map(Some).collect()
             }
         };
+        // The shard itself refuses commands such as `SWAPDB`, and would go on with the batch.
+        let is_refused = |it| CrossSlotEffect::of_program(it, true) == Some(CrossSlotEffect::Refused);
+        if mode == Mode::Ordered
+            && let Some(index) = batch[..slots.len() - 1].iter().position(is_refused)
+        {
+            slots.truncate(index + 1);
+        }
         self.scatter(&batch[..slots.len()], slots, options, mode)
     }
 

@@ -208,7 +208,15 @@ fn nothing_of_a_pipeline_runs_after_shards_have_refused_a_request() {
         let mut client = cluster.leader(0).connect();
         client.call("SET b original");
         let undeclared = expand("CALL 1 b SET a copy");
-        for refused in ["COPY b a", "MSET a copy c copy", "FLUSHDB", "BLMOVE b a LEFT LEFT 0", &undeclared] {
+        for refused in [
+            "COPY b a",
+            "MSET a copy c copy",
+            "FLUSHDB",
+            "BLMOVE b a LEFT LEFT 0",
+            "SWAPDB 0 1",
+            "SORT b BY w* STORE {b}copy",
+            &undeclared,
+        ] {
             // The pipeline must arrive in one piece.
             fiber_runtime::sim::network::set_splits(false);
             assert!(client.call(&format!("{refused}\nPING\nDEL b")).is_unavailable(), "{refused}");
