@@ -164,16 +164,13 @@ fn each_executed_flush_is_logged_once() {
 /// Runs `body` with one shard, and with two of which the second has the key `k`.
 fn with_shards(body: impl Fn(&Cluster) + Sync) {
     for shards in [1, 2] {
-        scenario(
-            Layout { shards, settings: "split_requests=on".to_owned(), ..Layout::default() },
-            |cluster| {
-                if shards > 1 {
-                    cluster.move_slot("k", 1).unwrap();
-                    cluster.await_moves();
-                }
-                body(cluster);
-            },
-        );
+        scenario(Layout { shards, ..Layout::default() }, |cluster| {
+            if shards > 1 {
+                cluster.move_slot("k", 1).unwrap();
+                cluster.await_moves();
+            }
+            body(cluster);
+        });
     }
 }
 
