@@ -84,6 +84,12 @@ impl Present {
         !differing(&self.users, &initial(), self.has_conf_password).is_empty()
     }
 
+    /// Whether the guest of another load is there, which may have been killed.
+    fn has_guests(&self) -> bool {
+        record::parse(self.record.as_ref(), &Password::default())
+            .is_ok_and(|all| all.users().len() > self.users.users().len())
+    }
+
     /// Whether the cluster admits clients without a login.
     fn is_open(&self) -> Result<bool, String> {
         record::is_open(self.record.as_ref(), self.has_conf_password).map_err(|error| error.to_string())
@@ -103,7 +109,7 @@ impl Present {
         let differing = differing(&self.users, &source, self.has_conf_password);
         if differing.is_empty() {
             // The source may know that the configured password was replaced.
-            return Ok(lacks_passwords(&self.users, &source).then_some(source));
+            return Ok((lacks_passwords(&self.users, &source) || self.has_guests()).then_some(source));
         } else if self.has_own() && !flags.users {
             return Err(format!(
                 "the cluster has users of its own, and the source differs in {}. --users replaces them all, \
@@ -283,6 +289,16 @@ pub(crate) fn plan_import(
     source.map_or(Ok(None), |source| Present::read(clerk)?.plan(source, flags))
 }
 
+/// Removes the guest of the load that this one continues. A login that may not read the users has
+/// had no guest.
+pub(crate) fn remove_guests(clerk: &Clerk) {
+    if Present::read(clerk).is_ok_and(|present| present.has_guests())
+        && let Err(error) = change(clerk, without_guests)
+    {
+        warning!("a temporary user {GUEST}... may still exist: {error}. Remove it with ACL DELUSER");
+    }
+}
+
 /// The users that a load writes before its first key.
 pub(crate) struct Replacement(Directory);
 
@@ -404,6 +420,15 @@ mod tests {
         assert!(plan("user app on >old ~* +@all", false).unwrap_err().contains("differs in the user app"));
         assert_eq!(plan("user app on >old ~* +@all", true), Ok(true));
         assert!(plan("user default on >own ~* +@all", true).unwrap_err().contains("has a password"));
+    }
+
+    #[test]
+    fn a_repeated_load_removes_the_guest_of_a_killed_one() {
+        let source = users("user app on >pw ~* +@all");
+        let all = source.change(b"kvctl-load-1", &[], DefaultChannels::None, unix_time()).unwrap();
+        let present = Present { record: Some(all.record()), users: source.clone(), has_conf_password: false };
+        let written = present.plan(source, UserFlags::default()).unwrap().unwrap();
+        assert!(written.user(b"kvctl-load-1").is_none());
     }
 
     #[test]

@@ -128,7 +128,10 @@ pub fn follow(clerk: &Clerk, access: &Access, import: &Import) -> Result<(), Str
         let records = Store::open(clerk)?.look()?;
         let resumed = common(&records).filter(|_| !import.force);
         let users = match resumed {
-            Some(_) => None,
+            Some(_) => {
+                users::remove_guests(clerk);
+                None
+            }
             None => users::plan_import(clerk, &origin.addresses()?, import.users)
                 .map_err(|problem| format!("nothing is written, because {problem}"))?,
         };
