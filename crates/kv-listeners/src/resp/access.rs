@@ -163,12 +163,13 @@ impl Login {
         // The user may be new, and this node may be behind.
         let newest = pipeline.deadline(&access.timeouts).and_then(|deadline| {
             let auth = access.node.auth();
-            let was_prepared = access.knew_users() && auth.is_prepared();
+            let had_edit = auth.has_new_password();
             let users = access.users_for_login(deadline)?;
-            if was_prepared {
+            if !had_edit {
                 return Ok(users);
             }
-            auth.prepare_login(deadline).and_then(|()| access.newest_users(deadline))
+            auth.apply_edit(deadline);
+            access.newest_users(deadline)
         });
         let error = match newest {
             Ok(newest) => {
@@ -442,7 +443,7 @@ impl Access {
         let run = |program| self.node.run_in(None, program, deadline);
         let asked = time::now();
         let conf = self.conf_password();
-        let users = record::newest(run, &conf, &self.users())?;
+        let users = self.node.auth().vouched_users(deadline, || record::newest(run, &conf, &self.users()))?;
         if !self.users.directory(self.node.users(), &conf).is_since(&users) {
             self.note_users(&users);
         } else {

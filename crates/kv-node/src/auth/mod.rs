@@ -13,6 +13,7 @@ pub mod credentials;
 mod lockout;
 pub mod machine_secret;
 pub mod rights;
+mod shared;
 mod strangers;
 mod upkeep;
 pub mod users;

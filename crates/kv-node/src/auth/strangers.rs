@@ -24,8 +24,11 @@ impl Auth {
         let changes = self.group.store.apply_events.user_changes.load(Ordering::SeqCst)
             + self.password_changes.load(Ordering::SeqCst);
         let is_open = self.open_at.load(Ordering::Relaxed) == changes || self.note_if_open(changes);
-        let may_be_behind = || self.group.config.is_witness || !self.group.knows_users();
-        !is_open || self.of_machine.as_ref().is_some_and(|it| may_be_behind() && it.is_marked())
+        !is_open || self.of_machine.as_ref().is_some_and(|it| self.may_be_behind() && it.is_marked())
+    }
+
+    fn may_be_behind(&self) -> bool {
+        self.group.config.is_witness || !self.group.knows_users() || self.doubts_shared_users()
     }
 
     #[cold]
@@ -59,11 +62,10 @@ impl Auth {
     /// The reason for the client.
     pub fn admit_to_http(&self, ip: IpAddr) -> Result<(), &'static str> {
         let has_new_password = || self.users_for_login().is_ok_and(|users| !users.default_user().is_open());
-        let may_be_behind = || self.group.config.is_witness || !self.group.knows_users();
         let is_admitted = is_loopback(ip)
             || !self.config.settings.protects_http_port()
             || self.needs_password()
-            || (may_be_behind() && self.has_other_leader() && has_new_password());
+            || (self.may_be_behind() && self.has_other_leader() && has_new_password());
         if is_admitted { Ok(()) } else { Err(PROTECTED) }
     }
 

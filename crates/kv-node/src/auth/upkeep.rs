@@ -18,7 +18,6 @@ use fiber_runtime::{offload, time};
 use kv_process::background::Job;
 use kv_process::runtime::date::unix_time;
 use kv_process::runtime::spawn_for;
-use kv_protocol::command::{Error, Refusal};
 use kv_protocol::slots::FIRST_SHARD;
 use kv_store::acl::{Directory, record};
 
@@ -32,11 +31,11 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// Pause between two looks while the node waits for the users.
 const SHORT_PERIOD: Duration = Duration::from_millis(10);
 
+/// Pause between two looks while the node doubts its copy of the users.
+const DOUBT_PERIOD: Duration = Duration::from_millis(100);
+
 /// How long the change of the users may take.
 const TIMEOUT: Duration = Duration::from_secs(3);
-
-/// How long shard 0 may take to report its users.
-const ANSWER_TIME: Duration = Duration::from_millis(500);
 
 /// The instance of [`Job::Reload`] that reports an edit without effect.
 const REFUSED_EDIT_JOB: u64 = 2;
@@ -114,8 +113,10 @@ impl Auth {
                 if let Err(error) = self.apply_password() {
                     tracing::warn!(target: "kvserver::auth", error, "cannot apply the password yet");
                 }
-                // After a failure, the next look or a login tries again.
-                let _ = self.await_shared_users(self.group.call_deadline(TIMEOUT));
+                if self.doubts_shared_users() {
+                    // After a failure, the next look or a login tries again.
+                    let _ = self.current_users(self.group.call_deadline(TIMEOUT));
+                }
                 let users = self.known_users();
                 let difference = self.difference(&users);
                 if let Some(difference) = difference.filter(|_| reported != difference) {
@@ -123,7 +124,7 @@ impl Auth {
                 }
                 reported = difference;
                 let is_open = users.default_user().is_open();
-                if marked.replace(is_open) != Some(is_open) {
+                if !self.may_lack_shared_users() && marked.replace(is_open) != Some(is_open) {
                     self.note_users(&users);
                 }
             } else if self.is_turning_secret_on_or_off()
@@ -134,7 +135,8 @@ impl Auth {
                 self.note_users(&users);
             }
             let waits = marked.is_none() && self.has_conf_password() && !self.is_turning_secret_on_or_off();
-            self.group.stop.tick(if waits { SHORT_PERIOD } else { PERIOD });
+            let period = if waits { SHORT_PERIOD } else { PERIOD };
+            self.group.stop.tick(if self.doubts_shared_users() { DOUBT_PERIOD } else { period });
         }
     }
 
@@ -188,53 +190,12 @@ impl Auth {
         self.settle_password(true, self.group.call_deadline(TIMEOUT))
     }
 
-    /// Makes the users of this shard's leader fit to decide a login: they get an edited password,
-    /// and what the shard has missed while it was down.
-    ///
-    /// # Errors
-    /// Shard 0 has newer users, which this shard lacks until `deadline`.
-    pub fn prepare_login(&self, deadline: Instant) -> Result<(), Error> {
+    /// Applies an edited password, so that the users which decide a login have it. After a failure
+    /// the cluster still has the former one, and the node is not ready.
+    pub fn apply_edit(&self, deadline: Instant) {
         if self.has_new_password() {
-            // After a failure the cluster still has the former password, and the node is not ready.
             let _ = self.settle_password(false, deadline);
         }
-        self.await_shared_users(deadline)
-    }
-
-    /// Waits once after the start until this shard has the users of shard 0. A shard goes on with
-    /// its own while shard 0 does not answer.
-    fn await_shared_users(&self, deadline: Instant) -> Result<(), Error> {
-        if !self.may_lack_shared_users() {
-            return Ok(());
-        }
-        let options = RequestOptions::until(deadline.min(self.group.call_deadline(ANSWER_TIME)));
-        let run = |program| self.dispatcher.execute_in(FIRST_SHARD, &[program], options).remove(0);
-        match record::newest(run, &self.conf_password(), &self.known_users()) {
-            Ok(original) => {
-                while !self.leaders_users(deadline)?.is_since(&original) {
-                    if time::now() + SHORT_PERIOD >= deadline {
-                        return Err(Error::refused(Refusal::Starting));
-                    }
-                    time::sleep(SHORT_PERIOD);
-                }
-                // The leader has them, and this node may apply them later.
-                let has_them = self.known_users().is_since(&original);
-                self.has_shared_users.fetch_or(has_them, Ordering::Relaxed)
-            }
-            Err(_) => self.has_shared_users.fetch_or(self.group.knows_users(), Ordering::Relaxed),
-        };
-        Ok(())
-    }
-
-    /// Whether this node is outside shard 0, and has not compared the users since its start.
-    pub(super) fn may_lack_shared_users(&self) -> bool {
-        // Relaxed: the store has its own synchronization.
-        !self.has_shared_users.load(Ordering::Relaxed) && !self.is_in_first_shard()
-    }
-
-    /// Whether the node belongs to shard 0, or to a store without shards.
-    fn is_in_first_shard(&self) -> bool {
-        self.group.store.routes().is_none_or(|it| it.own.shard == FIRST_SHARD)
     }
 
     fn settle_password(&self, may_record: bool, deadline: Instant) -> Result<(), String> {

@@ -21,6 +21,9 @@ use crate::peers::view::MemberView;
 /// How long a login waits for the users that the leader knows.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The node has not had the users of shard 0 since its start, or knows that it lacks them.
+pub(super) const NEVER: u64 = u64::MAX;
+
 /// Whether a browser may see the dashboard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
@@ -56,8 +59,8 @@ pub struct Auth {
     pub(super) open_at: AtomicU64,
     /// All peers have proved the secret.
     pub(super) peers_have_secret: AtomicBool,
-    /// Since its start, the node has had the users of shard 0, or has got no answer from it.
-    pub(super) has_shared_users: AtomicBool,
+    /// [`Group::gaps`] when the node last compared its users with those of shard 0, or [`NEVER`].
+    pub(super) compared_at: AtomicU64,
     /// Held while the leader is asked about a login that this node would refuse.
     asking: Mutex<()>,
 }
@@ -91,7 +94,7 @@ impl Auth {
             users: Cache::default(),
             open_at: AtomicU64::new(u64::MAX),
             peers_have_secret: AtomicBool::new(false),
-            has_shared_users: AtomicBool::new(false),
+            compared_at: AtomicU64::new(NEVER),
             asking: Mutex::new(()),
         })
     }
@@ -131,11 +134,11 @@ impl Auth {
 
     /// The users after all acknowledged changes. A node that does not lead asks the leader.
     pub fn current_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
-        self.prepare_login(deadline)?;
-        self.leaders_users(deadline)
+        self.apply_edit(deadline);
+        self.vouched_users(deadline, || self.leaders_users(deadline))
     }
 
-    /// As [`Auth::current_users`], without [`Auth::prepare_login`].
+    /// The users of this shard's leader, as they are.
     pub(super) fn leaders_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
         if self.group.lacks_shared_keys() {
             return Err(Error::refused(Refusal::Starting));
@@ -155,14 +158,12 @@ impl Auth {
         self.current_users(deadline)
     }
 
-    /// Whether [`Auth::prepare_login`] has nothing to do.
-    pub fn is_prepared(&self) -> bool {
-        !self.has_new_password() && !self.may_lack_shared_users()
-    }
-
     /// Whether the known users may admit a login without a question to the leader.
     pub fn has_current_users(&self) -> bool {
-        !self.group.config.is_witness && self.group.knows_users() && self.is_prepared()
+        !self.group.config.is_witness
+            && self.group.knows_users()
+            && !self.has_new_password()
+            && !self.doubts_shared_users()
     }
 
     /// Whether the known users may admit a login if no leader answers. A witness has none, and a

@@ -62,6 +62,20 @@ impl Dispatcher {
         self.execute_at(Destination::Own, batch, options, time::recent())
     }
 
+    /// Has the leader of the own shard execute a read, also one that this follower could answer.
+    pub(crate) fn read_at_leader<T: Routed>(&self, read: T, options: RequestOptions) -> Answer<T> {
+        let reads = [read];
+        let batch = ForwardedBatch {
+            operations: Operations::from(&reads[..]),
+            group: &self.group,
+            peers: &self.peers,
+            admit: &|| Ok(1),
+            resend: Cell::new(Resend::Used),
+        };
+        let answer = self.forwarder.send(Destination::Own, &batch, options)?.pop();
+        answer.unwrap_or_else(|| Err(Error::refused(Refusal::NoLeader)))
+    }
+
     /// Has another shard execute the first operations of a batch, at least one.
     pub(crate) fn execute_in<T: Routed>(
         &self,

@@ -18,12 +18,19 @@ pub(super) struct Freshness {
     /// In nanoseconds since `origin`. It changes under the lock of `doubted`. Relaxed: the store
     /// has its own synchronization.
     fresh_until: AtomicU64,
+    /// How often the node was seen in a gap.
+    gaps: AtomicU64,
 }
 
 impl Default for Freshness {
     fn default() -> Freshness {
         let origin = time::now();
-        Freshness { origin, doubted: Spin::new(origin), fresh_until: AtomicU64::new(0) }
+        Freshness {
+            origin,
+            doubted: Spin::new(origin),
+            fresh_until: AtomicU64::new(0),
+            gaps: AtomicU64::new(0),
+        }
     }
 }
 
@@ -33,6 +40,7 @@ impl Freshness {
         let now = time::now();
         self.doubted.lock(|doubted| {
             *doubted = now;
+            self.gaps.fetch_add(1, Ordering::Relaxed);
             self.fresh_until.store(0, Ordering::Relaxed);
         });
     }
@@ -66,6 +74,12 @@ impl Group {
             self.freshness.doubt();
         }
         self.freshness.nanos(now) < self.freshness.fresh_until.load(Ordering::Relaxed)
+    }
+
+    /// A number that rises whenever [`Group::knows_users`] finds the node in a gap.
+    #[inline]
+    pub(crate) fn gaps(&self) -> u64 {
+        self.freshness.gaps.load(Ordering::Relaxed)
     }
 
     /// Whether this node has had the users of its cluster at some time since its start.

@@ -91,7 +91,7 @@ impl Administer for Api {
     }
 
     fn knows_users(&self) -> bool {
-        self.group.knows_users()
+        self.group.knows_users() && !self.auth.doubts_shared_users()
     }
 
     fn forwards(&self) -> bool {
@@ -234,7 +234,7 @@ impl Cluster for Api {
     }
 
     fn knew_users(&self) -> bool {
-        self.group.knew_users() && !self.stored_settings.has_edits()
+        self.group.knew_users() && !self.auth.may_lack_shared_users() && !self.stored_settings.has_edits()
     }
 
     fn confirm_users(&self, as_of: Instant) {

@@ -10,6 +10,7 @@
 //! So a new method is for nodes and administrators only, until it gets a row in [`FOR_USERS`].
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_rpc::intercept::{IncomingCall, Interceptor, Next};
@@ -26,7 +27,7 @@ use kv_protocol::throttle::Throttle;
 use kv_protocol::wire::programs::ORIGIN;
 use kv_protocol::wire::{is_refusal, login};
 use kv_store::acl::{Directory, record};
-use kv_store::keyspace::USERS;
+use kv_store::keyspace::{RESERVED_DATABASE, USERS};
 use kv_store::redis;
 use kv_store::redis::audit::{self, Actor, Outcome};
 
@@ -168,6 +169,24 @@ impl Gate {
         waited.map_err(|error| Status::not_executed(Code::Unavailable, error.to_string()))
     }
 
+    /// A shard that may lack a change of the users keeps its keys from clerks without a login. Other
+    /// calls pass, because they may bring that change, or repair shard 0.
+    fn check_stranger(&self, cx: &CallContext, service: &str, method: &str) -> Result<(), Status> {
+        admit_stranger(&self.auth, cx)?;
+        let is_for_keys = || match FOR_USERS.iter().find(|row| (row.0, row.1) == (service, method)) {
+            Some((.., Needs::Arguments)) => true,
+            Some(_) => ["moon.kv.KvBackup", calls::SERVICE].contains(&service),
+            None => false,
+        };
+        if !self.auth.doubts_shared_users() || origin(cx).is_some() || !is_for_keys() {
+            return Ok(());
+        }
+        match self.auth.current_users(deadline(cx)).map_err(cannot_check)?.default_user().is_open() {
+            true => Ok(()),
+            false => Err(Status::not_executed(Code::Unauthenticated, "this store needs a login")),
+        }
+    }
+
     fn check(&self, call: &IncomingCall<'_>) -> Result<(), Status> {
         let cx = call.context();
         let service = call.service();
@@ -179,7 +198,7 @@ impl Gate {
             Some(Identity::User(claim)) => claim,
             Some(Identity::Secret { .. }) => return Ok(()),
             None if service == login::SERVICE => return Ok(()),
-            None => return admit_stranger(&self.auth, cx),
+            None => return self.check_stranger(cx, service, method),
         };
         match FOR_USERS.iter().find(|row| (row.0, row.1) == (service, method)) {
             None => Err(denied("this method needs the cluster secret".to_owned())),
@@ -234,9 +253,12 @@ fn check_password(auth: &Auth, cx: &CallContext, claim: &Claim) -> Result<(), St
 }
 
 fn current_rights(auth: &Auth, cx: &CallContext, claim: &Claim) -> Result<Rights, Status> {
+    admit(auth, cx, &*auth.current_users(deadline(cx)).map_err(cannot_check)?, claim)
+}
+
+fn deadline(cx: &CallContext) -> Instant {
     let limit = time::now() + DEFAULT_DEADLINE;
-    let users = auth.current_users(cx.deadline().map_or(limit, |deadline| deadline.min(limit)));
-    admit(auth, cx, &*users.map_err(cannot_check)?, claim)
+    cx.deadline().map_or(limit, |deadline| deadline.min(limit))
 }
 
 fn cannot_check(error: Error) -> Status {
@@ -288,8 +310,16 @@ pub(super) fn check_program(auth: &Auth, cx: &CallContext, program: &Program) ->
 /// Logs commands that may write the users, as those of `kvctl unlock` and `kvctl restore` do.
 ///
 /// # Errors
-/// The new users would close the peer port to another node.
+/// The new users would close the peer port to another node, or this shard cannot vouch for its own.
 pub(super) fn check_users(auth: &Auth, cx: &CallContext, calls: &[Call]) -> Result<(), Status> {
+    // This is how `record::newest` begins.
+    let asks_for_users = |call: &Call| {
+        call.database == RESERVED_DATABASE
+            && matches!(&call.words[..], [name, key, ..] if name == "GETRANGE" && key == USERS)
+    };
+    if calls.iter().any(asks_for_users) {
+        auth.vouch(deadline(cx)).map_err(cannot_check)?;
+    }
     let writes_users = |call: &&Call| {
         let words = &call.words[..];
         words.iter().any(|word| word == USERS)

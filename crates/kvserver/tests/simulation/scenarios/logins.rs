@@ -148,6 +148,45 @@ fn a_shard_that_was_down_during_a_change_admits_no_replaced_password() {
 }
 
 #[test]
+fn a_shard_that_returns_without_shard_0_admits_nobody() {
+    scenario(Layout { shards: 2, nodes: 3, ..closable() }, |cluster| {
+        let (first, second) = (cluster.members(0), cluster.members(1));
+        let mut admin = cluster.leader(0).connect();
+        assert_eq!(admin.call("ACL SETUSER app on >old").text(), "OK");
+        second.iter().for_each(|node| node.kill());
+        assert_eq!(admin.call("ACL SETUSER app resetpass >new").error_code(), Some("UNKNOWN"));
+        assert_eq!(admin.call("ACL SETUSER default >admin").error_code(), Some("UNKNOWN"));
+        first.iter().for_each(|node| node.kill());
+        second.iter().for_each(|node| restart(cluster, node));
+        cluster.leader(1);
+        for node in &second {
+            for request in ["AUTH app old", "SCRIPT EXISTS a", "CLIENT LIST", "SUBSCRIBE news"] {
+                assert!(node.connect().call(request).is_unavailable(), "{node}: {request}");
+            }
+        }
+        first.iter().for_each(|node| restart(cluster, node));
+        for node in &second {
+            assert_eq!(decided(node, "AUTH app old").error_code(), Some("WRONGPASS"));
+            assert_eq!(decided(node, "CLIENT LIST").error_code(), Some("NOAUTH"));
+        }
+
+        // A single node needs only its leader.
+        first.iter().for_each(|node| node.kill());
+        let follower = cluster.followers(1).remove(0);
+        restart(cluster, &follower);
+        assert_eq!(decided(&follower, "AUTH app new").text(), "OK");
+        first.iter().for_each(|node| restart(cluster, node));
+    });
+}
+
+/// The first reply that is no transient error.
+fn decided(node: &Arc<Machine>, request: &str) -> Value {
+    within(SETTLE_TIME, || {
+        Some(node.connect().call(request)).filter(|it| !it.is_unavailable()).ok_or(format!("{node} waits"))
+    })
+}
+
+#[test]
 fn a_node_that_returns_from_a_gap_trusts_no_old_password() {
     let size = Size { per_byte: SECOND / 100_000, per_entry: Duration::ZERO, longest: SECOND };
     let settings = "snapshot_log_bytes=64KiB trailing_entries=0".to_owned();
