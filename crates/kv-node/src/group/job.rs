@@ -176,8 +176,7 @@ impl<T: Operation> Task for Job<T> {
                     logged = position + 1;
                     logged_bytes = bytes;
                 }
-                // The client retries this operation, so no later operation may overtake it.
-                if matches!(answer, Err(error) if error.is_retried()) {
+                if T::ends_batch(answer) {
                     answered += 1;
                     break;
                 }

@@ -25,6 +25,9 @@ use super::{Group, RequestOptions, Scripts, presence};
 /// Most bytes of replies in one receipt.
 const RECEIPT_BYTES: Tunable = Tunable::new(32 << 10, &[32 << 10, 32 << 10, 64]);
 
+/// The error of a script that has used a key of another shard.
+pub(crate) const NOT_LOCAL: &str = "ERR Script attempted to access a non local key in a cluster node";
+
 /// The answer to one operation.
 pub type Answer<T> = Result<<T as Operation>::Output, Error>;
 
@@ -35,6 +38,19 @@ pub type Answers = SmallVec<Answer<Program>, 1>;
 #[inline(always)]
 pub(super) fn placeholder<T>() -> Result<T, Error> {
     Err(Error::NotExecuted { reason: Refusal::Skipped, leader: None })
+}
+
+/// Whether an answer refuses, because of the shards, a request that one Redis would execute.
+#[inline]
+pub fn is_refused_by_shards(answer: &Answer<Program>) -> bool {
+    const STARTS: [&str; 5] = [
+        "CROSSSLOT ",
+        "ERR with shards, ",
+        "EXECABORT Transaction discarded because of: with shards, ",
+        "ERR SWAPDB is not allowed",
+        NOT_LOCAL,
+    ];
+    matches!(answer, Ok(Reply::Error(error)) if STARTS.iter().any(|start| error.starts_with(start)))
 }
 
 /// A unit of work that is executed atomically, and becomes at most one log entry.
@@ -72,6 +88,13 @@ pub trait Operation: Clone + Send + Sync + 'static {
             return Err(redirect.error());
         }
         Err(Error::from_reply(&stop.error("command")))
+    }
+
+    /// Whether no later operation of the batch may be executed after this answer. None may overtake
+    /// an operation that its client retries.
+    #[inline(always)]
+    fn ends_batch(answer: &Answer<Self>) -> bool {
+        matches!(answer, Err(error) if error.is_retried())
     }
 
     /// Returns the Redis commands of the operation, if it consists of such commands.
@@ -214,6 +237,11 @@ impl Operation for Program {
         } else {
             Ok(redis::run(write_batch, self))
         }
+    }
+
+    #[inline(always)]
+    fn ends_batch(answer: &Answer<Program>) -> bool {
+        answer.as_ref().is_err_and(Error::is_retried) || is_refused_by_shards(answer)
     }
 
     fn commands(&self) -> &[Call] {

@@ -211,7 +211,7 @@ fn execute(
             None => held += write_batch.held(),
         }
         bytes += Program::answer_bytes(answer) + write_batch.work();
-        if bytes >= budget.batch_bytes(reply_bytes) || matches!(answer, Err(error) if error.is_retried()) {
+        if bytes >= budget.batch_bytes(reply_bytes) || Program::ends_batch(answer) {
             break;
         }
     }

@@ -75,9 +75,10 @@ mod spread;
 #[cfg(test)]
 mod tests;
 
+pub use crate::group::is_refused_by_shards;
 pub(crate) use driver::record;
 pub(crate) use router::Backoff;
-pub use router::{Port, is_refused_by_shards};
+pub use router::Port;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -14,16 +14,14 @@ use kv_protocol::command::program::MAX_PROGRAMS;
 use kv_protocol::command::stop::OVER_BUDGET;
 use kv_protocol::command::{Error, Program, Refusal, Reply};
 use kv_protocol::slots::{Redirect, Routes, ShardId};
-use kv_store::redis::{CROSS_SLOT, CrossSlotEffect, Route};
+use kv_store::redis::{CROSS_SLOT, CrossSlotEffect, Route, name_of_program};
 use kv_values::budget::{Part, Scratch};
 
 use super::Shards;
-use crate::group::{Answer, Answers, Operation, RequestOptions};
+use crate::group::{Answer, Answers, NOT_LOCAL, Operation, RequestOptions};
 
 /// The first and the longest pause while a slot is frozen.
 const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(16)];
-
-const NOT_LOCAL: &str = "ERR Script attempted to access a non local key in a cluster node";
 
 /// The port at which a client is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,12 +42,6 @@ pub(super) enum Mode {
     Split,
     /// See [`Port::Cluster`].
     Cluster,
-}
-
-/// Whether an answer refuses, because of the shards, a request that one Redis would execute.
-pub fn is_refused_by_shards(answer: &Answer<Program>) -> bool {
-    const STARTS: [&str; 4] = ["CROSSSLOT ", "ERR with shards, ", "ERR SWAPDB is not allowed", NOT_LOCAL];
-    matches!(answer, Ok(Reply::Error(error)) if STARTS.iter().any(|start| error.starts_with(start)))
 }
 
 /// Growing pauses between attempts, until a deadline.
@@ -173,12 +165,16 @@ impl Shards {
                 [first].into_iter().chain(others).map(Some).collect()
             }
         };
-        // The shard itself refuses commands such as `SWAPDB`, and would go on with the batch.
+        // The shard itself refuses commands such as `SWAPDB`, but would execute the rest of their
+        // transaction.
         let is_refused = |it| CrossSlotEffect::of_program(it, true) == Some(CrossSlotEffect::Refused);
         if mode == Mode::Ordered
-            && let Some(index) = batch[..slots.len() - 1].iter().position(is_refused)
+            && let Some(index) = batch[..slots.len()].iter().position(is_refused)
         {
-            slots.truncate(index + 1);
+            if index == 0 && name_of_program(&batch[0]) == "transaction" {
+                return vec![Ok(Reply::Error(CROSS_SLOT.into()))];
+            }
+            slots.truncate(index.max(1));
         }
         self.scatter(&batch[..slots.len()], slots, options, mode)
     }

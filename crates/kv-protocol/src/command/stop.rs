@@ -42,6 +42,8 @@ pub enum Stop {
     Redirect(Redirect),
     /// It counts subscribers, and some nodes have not reported theirs to this leader yet.
     Uncounted,
+    /// A script calls a command that needs the keys of other shards.
+    OtherShards,
 }
 
 impl Stop {
@@ -63,6 +65,11 @@ impl Stop {
             Stop::Panic => "internal error in a command, see the log of the node".to_owned(),
             Stop::Redirect(redirect) => redirect.to_string(),
             Stop::Uncounted => "the leader does not know all subscribers yet".to_owned(),
+            Stop::OtherShards => {
+                "with shards, a script cannot list, count, flush or swap all keys, and a pattern \
+                of KEYS, SCAN or SORT needs a hash tag before its first wildcard"
+                    .to_owned()
+            }
         };
         format!("ERR {cause}. It has changed nothing.")
     }

@@ -113,7 +113,7 @@ fn is_refused_in_shard(words: &impl AsWords) -> bool {
 }
 
 #[inline]
-fn row_refuses(row: &Signature, words: &impl AsWords) -> bool {
+pub(super) fn row_refuses(row: &Signature, words: &impl AsWords) -> bool {
     match row.name {
         _ if !row.fits(words.count()) => false,
         "swapdb" => true,

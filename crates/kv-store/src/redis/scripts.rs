@@ -10,7 +10,7 @@ use kv_protocol::slots::FIRST_SHARD;
 use kv_protocol::table::keys::{KeySpec, Positions};
 use kv_script::{self, Code, Commands, Invocation};
 
-use super::cross_slot::tagged_prefix;
+use super::cross_slot::{row_refuses, tagged_prefix};
 use super::renames::Meaning;
 use super::reserved_keys::{keep, kept, names};
 use super::routines::{Rights, Routine, SCRIPTS};
@@ -329,8 +329,6 @@ impl Calls<'_, '_> {
     /// Executes a command. An error means that it was refused. The texts are those of Redis.
     fn execute(&mut self, words: &[&[u8]]) -> Result {
         const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
-        const NEEDS_ALL_SHARDS: &str = "ERR with shards, a script cannot list, count or flush all keys. Send \
-            the command without a script, or begin its pattern with a hash tag";
         // Clients do not have `REVISION`, so no rule of a user is about it.
         let spec = find(&words).filter(|spec| !spec.has(INTERNAL) && !spec.lacks_subcommand(&words));
         let spec = spec.ok_or_else(|| unknown_command(words[0]))?;
@@ -351,12 +349,8 @@ impl Calls<'_, '_> {
             return Ok(Reply::Null);
         };
         self.note_reach(spec, words);
-        if spec.has(ALL_SHARDS) && self.batch.ownership().is_some() {
-            // A script runs in one shard, so it would miss the keys of the other shards.
-            let prefix = tagged_prefix(spec, words).ok_or(NEEDS_ALL_SHARDS)?;
-            if !self.batch.admit(self.database, prefix) {
-                return Ok(Reply::Null);
-            }
+        if self.batch.ownership().is_some() && !self.stays_in_shard(spec, words) {
+            return Ok(Reply::Null);
         }
         let now = self.batch.now();
         match spec.run {
@@ -389,6 +383,18 @@ impl Calls<'_, '_> {
                 Ok(reply)
             }
         }
+    }
+
+    /// Stops the script if a command needs other shards. An error would leave half of it executed.
+    fn stays_in_shard(&self, spec: &Spec, words: &[&[u8]]) -> bool {
+        if let Some(prefix) = tagged_prefix(spec, words) {
+            return self.batch.admit(self.database, prefix);
+        }
+        let leaves = spec.has(ALL_SHARDS) || row_refuses(spec, &words);
+        if leaves {
+            self.batch.stop(Stop::OtherShards);
+        }
+        !leaves
     }
 
     /// Adds a command to [`Session::reach`]. A key that the script has declared adds nothing.
