@@ -74,9 +74,14 @@ impl KvMachine {
 
     #[cold]
     fn report_if_expired(&mut self, database: u8, key: HashedKey<'_>) {
-        if let Some(expired) = self.expired(database, key)
-            && self.wants_expiry()
+        let Some(expired) = self.expired(database, key) else { return };
+        if expired.has_expired(self.time)
+            && let Some(written) = self.contents.database(database).read(key, u64::MAX, |at, _| at)
         {
+            // A write replaces this version without a removal.
+            self.contents.departed.note(database, key.bytes, written);
+        }
+        if self.wants_expiry() {
             self.note_expiry(database, key.bytes, &expired);
         }
     }

@@ -96,17 +96,33 @@ impl WriteBatch<'_> {
         Position { shard, gained, index: self.seen_revision() }
     }
 
-    /// Returns whether a version of a key was written after `since`, and then removed. If its slot
-    /// has moved since then, only the versions since its arrival count.
+    /// Returns whether a version of a key was written after `since`, and then removed.
     pub(crate) fn verdict_of_removals(&self, database: u8, key: &[u8], since: Position) -> Verdict {
         let own = self.ownership.as_ref().filter(|own| own.gained > 0);
         let arrival = own.and_then(|own| self.contents.arrivals.since_slot(slot(key), own).pop());
-        let has_arrived = |it: &Arrival| it.gained > since.gained || self.position().shard != since.shard;
-        let since = arrival.filter(has_arrived).map_or(since.index, |arrival| arrival.index);
-        match self.before(database, key) {
-            Some(_) => self.contents.departed.verdict(database, key, since),
-            None => self.verdict_of_absent(database, key, since),
+        if self.position().shard != since.shard || arrival.is_some_and(|it| it.gained > since.gained) {
+            return MOVED;
         }
+        let since = since.index;
+        match self.before(database, key) {
+            None => self.verdict_of_absent(database, key, since),
+            Some((written, _)) if written <= since => Verdict::Unchanged,
+            Some(_) if self.has_pending_removal(database, key, since) => {
+                Verdict::Unknown("its removal is not applied yet")
+            }
+            Some(_) => self.contents.departed.verdict(database, key, since),
+        }
+    }
+
+    fn has_pending_removal(&self, database: u8, key: &[u8], since: u64) -> bool {
+        let Some(pending) = self.pending() else { return false };
+        let newest = pending.newest(database, key.into());
+        let mut changes = std::iter::successors(newest, |change| pending.previous(*change));
+        let stored = self.stored(database, key.into());
+        pending.emptied_at(database) > since
+            || changes
+                .any(|it| it.index() > since && it.item().is_none_or(|item| item.has_expired(self.time)))
+            || stored.is_some_and(|(written, item)| written > since && item.has_expired(self.time))
     }
 
     fn verdict_of_absent(&self, database: u8, key: &[u8], since: u64) -> Verdict {

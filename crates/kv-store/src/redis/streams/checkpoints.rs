@@ -65,8 +65,8 @@ pub fn may_miss_entry(batch: &WriteBatch<'_>, words: &[&[u8]], checkpoints: &[u8
             let exists = batch.get_from(batch.database(), key).is_some();
             let has_all_newer = exists && facts.added == added.saturating_add(newer);
             match batch.verdict_of_removals(batch.database(), key, since) {
-                Verdict::Changed => true,
-                Verdict::Unknown(_) => !has_all_newer && (!exists || facts.last > after),
+                // Equal counts prove nothing: they may be those of another stream with this name.
+                Verdict::Changed | Verdict::Unknown(_) => true,
                 Verdict::Unchanged => {
                     !has_all_newer && facts.added > stream.len() as u64 && facts.last > after
                 }

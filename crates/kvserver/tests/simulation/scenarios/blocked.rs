@@ -384,6 +384,7 @@ fn a_reader_that_no_leader_knows_gets_a_new_entry_or_an_error_for_it() {
         (ADD, format!("DEL stream\n{ADD}"), false),
         ("PING", format!("{ADD}\nDEL stream"), true),
         ("PING", format!("{ADD}\nDEL stream\n{ADD}"), true),
+        ("PING", format!("{ADD}\nFLUSHALL\n{ADD}"), true),
         (ADD, format!("{ADD}\nXTRIM stream MAXLEN 0"), true),
         (ADD, format!("{ADD}\nXADD stream MAXLEN 1 * name later"), true),
     ] {
@@ -411,13 +412,16 @@ fn a_reader_that_no_leader_knows_gets_a_new_entry_or_an_error_for_it() {
 }
 
 #[test]
-fn a_reader_keeps_waiting_through_a_move_and_a_failover() {
+fn a_reader_ends_with_a_move_and_keeps_waiting_through_a_failover() {
+    const READ: &str = "XREAD BLOCK 0 STREAMS {s}old {s}new $ $";
     scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {
         let node = cluster.followers(0).remove(0);
         node.connect().call("XADD {s}old * name earlier");
-        let mut reader = block(&node, "XREAD BLOCK 0 STREAMS {s}old {s}new $ $");
+        let mut reader = block(&node, READ);
         cluster.move_slot("{s}", 1).unwrap();
         cluster.await_moves();
+        assert_eq!(reader.reply().error_code(), Some("UNBLOCKED"));
+        reader.send(READ);
         assert_eq!(reader.receive(SECOND), Err(Silence::TimedOut));
         cluster.leader(1).kill();
         assert_eq!(reader.receive(10 * SECOND), Err(Silence::TimedOut));

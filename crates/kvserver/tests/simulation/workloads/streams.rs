@@ -49,8 +49,8 @@ fn follow(run: &Run, key: &str, is_complete: impl Fn(&[Value]) -> bool) {
         while reply == Err(Silence::TimedOut) && !is_complete(&seen) {
             reply = client.receive(POLL);
         }
-        // A leader that has loaded a snapshot cannot know whether an absent stream has existed.
-        if seen.is_empty() && reply.as_ref().is_ok_and(|it| it.error_code() == Some("UNBLOCKED")) {
+        // After a move or a snapshot, a leader cannot know whether the stream was replaced.
+        if reply.as_ref().is_ok_and(|it| it.error_code() == Some("UNBLOCKED")) {
             continue;
         }
         if let Ok(Outcome::Done(streams)) = reply.map(Outcome::of) {
