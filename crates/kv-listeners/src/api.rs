@@ -159,7 +159,11 @@ pub trait Cluster {
     ///
     /// # Errors
     /// A shard may not have the record.
-    fn record_pause(&self, length: Option<Duration>, deadline: Instant) -> Result<(), Error>;
+    fn record_pause(&self, length: Option<Duration>, holds_all: bool, deadline: Instant)
+    -> Result<(), Error>;
+
+    /// What is left of the recorded pause, if that holds reads, too.
+    fn recorded_pause_of_all(&self) -> Duration;
 
     /// Ends [`Cluster::pause_writes`].
     fn end_pause(&self);

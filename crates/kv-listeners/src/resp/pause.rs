@@ -1,5 +1,5 @@
 //! `CLIENT PAUSE`: the commands of this node's clients wait for a time.
-//! `local/pausing.rs` begins the pause at all nodes.
+//! `local/pausing.rs` begins the pause at all nodes. A node that was down then finds it in the log.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -11,9 +11,18 @@ use fiber_runtime::time;
 pub(super) struct Pause {
     /// Whether `state` may have a pause. Relaxed, because `state` decides.
     is_on: AtomicBool,
-    /// The end of the pause, and whether reads wait as well.
-    state: Spin<Option<(Instant, bool)>>,
+    state: Spin<State>,
     ended: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// The end of the pause, and whether reads wait as well.
+    ordered: Option<(Instant, bool)>,
+    /// The end of the pause of all commands in the log.
+    recorded: Option<Instant>,
+    /// Whether this node was told to end a pause since its start. Its log may lag behind that.
+    has_ended: bool,
 }
 
 impl Pause {
@@ -21,14 +30,28 @@ impl Pause {
     pub(super) fn begin(&self, length: Duration, holds_all: bool) {
         let now = time::now();
         self.state.lock(|state| {
-            let (until, held_all) = state.filter(|(until, _)| *until > now).unwrap_or((now, false));
-            *state = Some((until.max(now + length), holds_all || held_all));
+            let (until, held_all) = state.ordered.filter(|(until, _)| *until > now).unwrap_or((now, false));
+            state.ordered = Some((until.max(now + length), holds_all || held_all));
             self.is_on.store(true, Ordering::Relaxed);
         });
     }
 
+    /// Takes over what is `left` of the pause of all commands in the log. A node that catches up
+    /// may see one that has ended, so each call replaces the last.
+    pub(super) fn follow_log(&self, left: Duration) {
+        let until = (!left.is_zero()).then(|| time::now() + left);
+        let is_over = self.state.lock(|state| {
+            let former = std::mem::replace(&mut state.recorded, until.filter(|_| !state.has_ended));
+            self.is_on.fetch_or(state.recorded.is_some(), Ordering::Relaxed);
+            former.is_some() && state.recorded.is_none()
+        });
+        if is_over {
+            self.ended.notify_all();
+        }
+    }
+
     pub(super) fn end(&self) {
-        self.state.lock(|state| *state = None);
+        self.state.lock(|state| *state = State { has_ended: true, ..State::default() });
         self.ended.notify_all();
     }
 
@@ -40,9 +63,11 @@ impl Pause {
     pub(super) fn holds(&self, writes: bool) -> Option<Instant> {
         let now = time::now();
         self.state.lock(|state| {
-            state.take_if(|(until, _)| *until <= now);
-            self.is_on.store(state.is_some(), Ordering::Relaxed);
-            state.filter(|(_, holds_all)| writes || *holds_all).map(|(until, _)| until)
+            state.ordered.take_if(|(until, _)| *until <= now);
+            state.recorded.take_if(|until| *until <= now);
+            self.is_on.store(state.ordered.is_some() || state.recorded.is_some(), Ordering::Relaxed);
+            let ordered = state.ordered.filter(|(_, holds_all)| writes || *holds_all);
+            ordered.map(|(until, _)| until).max(state.recorded)
         })
     }
 

@@ -237,8 +237,14 @@ impl ServerState {
             self.listener.pause(if self.listener.len() == 0 { IDLE_PERIOD } else { PERIOD });
             self.access.knew_users();
             self.follow_settings();
+            self.follow_pause();
             self.revoker.enforce();
         }
+    }
+
+    /// Continues a pause of all commands that has begun before this node's start.
+    pub(super) fn follow_pause(&self) {
+        self.pause.follow_log(self.node.recorded_pause_of_all());
     }
 
     /// Takes over what `CONFIG SET` has changed at any node.

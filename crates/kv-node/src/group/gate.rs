@@ -12,7 +12,7 @@
 //! The executor looks at the gate, and not the client, because a client could queue its job after
 //! the task. The leader's own tasks pass, because reads wait for them.
 //!
-//! A pause also leaves two marks in the log. From them, a new leader continues a pause that it has
+//! A pause also leaves marks in the log. From them, a new leader continues a pause that it has
 //! missed, or has forgotten in a restart.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::time;
 use kv_protocol::command::Error;
-use kv_protocol::command::reserved::{PAUSE_END_SETTING, PAUSE_LENGTH_SETTING};
+use kv_protocol::command::reserved::{PAUSE_ALL_SETTING, PAUSE_END_SETTING, PAUSE_LENGTH_SETTING};
 use kv_protocol::command::since::PAUSE_MARKS_SINCE;
 
 use super::Group;
@@ -72,10 +72,15 @@ impl Group {
 
     /// Returns the marks of a pause of `length` that begins now, or without one those that end a
     /// pause. `None` while a member could end a pause and leave its marks.
-    pub fn pause_marks(&self, length: Option<Duration>) -> Option<[(&'static str, i64); 2]> {
+    pub fn pause_marks(&self, length: Option<Duration>, holds_all: bool) -> Option<[(&'static str, i64); 3]> {
+        let holds_all = length.is_some() && (holds_all || !self.marked_pause_of_all().is_zero());
         let length = length.map_or(0, |length| length.max(self.marked_pause()).as_millis() as u64);
         let end = if length == 0 { 0 } else { self.clock_ms() + length };
-        let marks = [(PAUSE_END_SETTING, end.cast_signed()), (PAUSE_LENGTH_SETTING, length.cast_signed())];
+        let marks = [
+            (PAUSE_END_SETTING, end.cast_signed()),
+            (PAUSE_LENGTH_SETTING, length.cast_signed()),
+            (PAUSE_ALL_SETTING, holds_all.into()),
+        ];
         self.versions.all_understand(PAUSE_MARKS_SINCE).then_some(marks)
     }
 
@@ -85,6 +90,12 @@ impl Group {
         let left = mark(PAUSE_END_SETTING).saturating_sub(self.clock_ms());
         // A clock that was set back must not revive a pause that is long over.
         if left / 2 > mark(PAUSE_LENGTH_SETTING) { Duration::ZERO } else { Duration::from_millis(left) }
+    }
+
+    /// Returns what is left of the pause in the marks, if that holds reads, too.
+    pub fn marked_pause_of_all(&self) -> Duration {
+        let holds_all = self.store.view().setting(PAUSE_ALL_SETTING) == Some(1);
+        if holds_all { self.marked_pause() } else { Duration::ZERO }
     }
 
     /// Continues the pause in the marks, at a new leader that has applied all earlier entries.

@@ -64,10 +64,19 @@ pub const SENTINEL_SETTING: &str = "sentinel";
 pub const PAUSE_END_SETTING: &str = "pause-end";
 pub const PAUSE_LENGTH_SETTING: &str = "pause-length";
 
+/// The mark that is 1 if that pause holds reads, too.
+pub const PAUSE_ALL_SETTING: &str = "pause-all";
+
 /// The marks: what a cluster notes about its own clients. They are stored as settings, but no user
 /// sets them, and they are not [data](is_data).
-const MARKS: [&str; 5] =
-    [READERS_SETTING, READERS_SINCE_SETTING, SENTINEL_SETTING, PAUSE_END_SETTING, PAUSE_LENGTH_SETTING];
+const MARKS: [&str; 6] = [
+    READERS_SETTING,
+    READERS_SINCE_SETTING,
+    SENTINEL_SETTING,
+    PAUSE_END_SETTING,
+    PAUSE_LENGTH_SETTING,
+    PAUSE_ALL_SETTING,
+];
 
 /// The key of a kind and a name.
 pub fn key(kind: &str, name: &[u8]) -> Bytes {

@@ -374,9 +374,18 @@ impl Cluster for Api {
         self.group.pause_writes(until, deadline).is_ok()
     }
 
-    fn record_pause(&self, length: Option<Duration>, deadline: Instant) -> Result<(), Error> {
-        let marks = self.group.pause_marks(length);
+    fn record_pause(
+        &self,
+        length: Option<Duration>,
+        holds_all: bool,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let marks = self.group.pause_marks(length, holds_all);
         marks.map_or(Ok(()), |marks| self.stored_settings.store_settings(&marks, deadline))
+    }
+
+    fn recorded_pause_of_all(&self) -> Duration {
+        self.group.marked_pause_of_all()
     }
 
     fn end_pause(&self) {

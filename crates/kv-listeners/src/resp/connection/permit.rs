@@ -57,6 +57,7 @@ impl ClientConnection<'_> {
         // Before the users are read, because the node may catch up in between.
         self.knew_users = self.server.access.knew_users();
         self.server.revoker.enforce();
+        self.server.follow_pause();
         let users = self.server.access.users();
         let is_there = self.session.follow_users(self.connection, &users, self.has_newest_users);
         // Redis ends the connections of a user that is deleted, too.

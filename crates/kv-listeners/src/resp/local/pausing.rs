@@ -99,10 +99,10 @@ impl Order {
         let deadline = time::now() + server.timeouts.request();
         let recorded = match self {
             Order::Begin { closes_gate: false, .. } => Ok(()),
-            Order::Begin { milliseconds, .. } => {
-                server.node.record_pause(Some(Duration::from_millis(milliseconds)), deadline)
+            Order::Begin { milliseconds, holds_all, .. } => {
+                server.node.record_pause(Some(Duration::from_millis(milliseconds)), holds_all, deadline)
             }
-            Order::End => server.node.record_pause(None, deadline),
+            Order::End => server.node.record_pause(None, false, deadline),
         };
         let words = [Bytes::from(QUESTION), slots::encode(&self)];
         let mut leaders = u64::from(self.carry_out(server));

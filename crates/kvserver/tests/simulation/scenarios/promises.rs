@@ -79,6 +79,24 @@ fn a_pause_outlasts_the_restart_of_all_nodes_until_it_is_ended() {
 }
 
 #[test]
+fn a_node_that_has_restarted_holds_reads_until_a_pause_of_all_is_ended() {
+    scenario(Layout::default(), |cluster| {
+        cluster.await_health();
+        let node = cluster.followers(0).remove(0);
+        let mut operator = cluster.leader(0).connect();
+        assert_eq!(operator.call("CLIENT PAUSE 600000 ALL").text(), "OK");
+        node.kill();
+        cluster.boot(&node);
+        cluster.await_health();
+        let mut client = node.connect();
+        client.send("GET k");
+        assert_eq!(client.receive(10 * SECOND), Err(Silence::TimedOut));
+        assert_eq!(operator.call("CLIENT UNPAUSE").text(), "OK");
+        assert_eq!(client.receive(SECOND), Ok(Value::Null));
+    });
+}
+
+#[test]
 fn a_pause_in_a_transaction_begins_after_its_writes() {
     scenario(Layout::default(), |cluster| {
         cluster.await_health();
