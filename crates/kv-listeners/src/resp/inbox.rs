@@ -1,7 +1,9 @@
 //! `Inbox`: the invalidations for a connection that cannot send them yet.
 //!
-//! A RESP3 connection begins its [push queue](super::push::queue) when its inbox has a key. A RESP2
-//! connection empties its inbox when it subscribes.
+//! A RESP3 connection begins its [push queue](super::push::queue) when `REDIRECT` names it, or its inbox
+//! has a key. A RESP2 connection empties its inbox when it subscribes.
+
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Notify, Spin};
@@ -13,6 +15,8 @@ const MAX_BYTES: usize = 8 * 1024;
 pub(super) struct Inbox {
     /// No keys stand for all keys.
     keys: Spin<Option<Vec<Bytes>>>,
+    /// Whether `REDIRECT` has named the connection. Relaxed: `filled` orders it.
+    is_named: AtomicBool,
     pub(super) filled: Notify,
 }
 
@@ -32,6 +36,17 @@ impl Inbox {
             }
         });
         self.filled.notify_one();
+    }
+
+    /// Asks for a push queue ahead of the first invalidations, which may not fit in here. Some
+    /// libraries ignore an invalidation of all keys.
+    pub(super) fn note_named(&self) {
+        self.is_named.store(true, Ordering::Relaxed);
+        self.filled.notify_one();
+    }
+
+    pub(super) fn needs_push_queue(&self) -> bool {
+        self.is_named.load(Ordering::Relaxed) || !self.is_empty()
     }
 
     pub(super) fn is_empty(&self) -> bool {

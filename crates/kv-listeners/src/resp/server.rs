@@ -26,7 +26,7 @@ use super::hold::{HOLD, interrupt_pipelines};
 use super::local::hot_keys;
 use super::local::{connections, information, pausing, sentinel};
 use super::push::blocked::End;
-use super::push::redirects::INVALIDATE;
+use super::push::redirects::{INVALIDATE, PREPARE};
 use super::push::roll_call;
 use super::state::ServerState;
 use super::{Statistics, connection, drain, replication};
@@ -243,6 +243,10 @@ impl ServerHandle {
         let counted = |count| ClientsResponse { count, ..ClientsResponse::default() };
         match words {
             [name, rest @ ..] if name == INVALIDATE => self.state.redirects.receive(rest),
+            [name, id] if name == PREPARE => {
+                self.state.redirects.prepare_here(id);
+                Ok(counted(0))
+            }
             [name] if name == HOLD => Ok(counted(sentinel::watch::hold_writes(&self.state))),
             [name] if name == drain::DRAINS => Ok(counted(drain::is_draining(&self.state).into())),
             [name] if name == sentinel::mark::QUESTION => {

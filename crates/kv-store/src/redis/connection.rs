@@ -38,7 +38,7 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Turns replies on or off.").differs("Refused in transactions."),
         client("client|tracking (ON|OFF) [REDIRECT client-id] [PREFIX prefix...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", Client::Tracking)
             .doc("Turns invalidations for client-side caching on or off. Writes at any node cause them.")
-            .differs("Of a script, the keys that it declares are tracked."),
+            .differs("After a script, a change of a key that the connection has not read by name empties the whole cache."),
         client("client|caching (YES|NO)", Client::Caching).doc("Says whether the keys of the next command are tracked."),
         client("client|getredir", Client::GetRedir).doc("Returns the connection that gets the invalidations."),
         client("client|trackinginfo", Client::TrackingInfo).doc("Describes the tracking of the connection."),

@@ -172,7 +172,7 @@ impl ClientConnection<'_> {
         if !matches!(next, Next::Send) {
             self.session.note_leaders_reply();
         }
-        if matches!(next, Next::Block(..) | Next::Changes(_) | Next::Subscribe(..))
+        if matches!(next, Next::Block { .. } | Next::Changes(_) | Next::Subscribe(..))
             && let Some(error) = self.session.pipeline.failure()
         {
             self.reply_error(&self.error_line(words, error));
@@ -186,7 +186,14 @@ impl ClientConnection<'_> {
             }
             Next::Replicate => self.replicate(words),
             Next::Watch(spec) => self.counted(spec, words, |it| it.watch(words)),
-            Next::Block(spec, timeout) => self.block(spec, words, timeout),
+            Next::Block { spec, timeout, is_cached } => {
+                self.block(spec, words, timeout)?;
+                self.hold_pushes(self.session.tracking.is_some());
+                for (key, _) in spec.keys_of(&words).filter(|_| is_cached) {
+                    self.server.tracking_table.follow_blocked_read(self.connection.id, words.get(key));
+                }
+                Ok(())
+            }
             Next::Changes(spec) => self.changes(spec, words),
             Next::Subscribe(spec, topic) => self.counted(spec, words, |it| it.subscribe(spec, topic, words)),
             Next::Unsubscribe(spec, topic) => {

@@ -58,7 +58,11 @@ pub(super) enum Next {
     /// The connection executes the plan and sends the replies, because they are large already.
     Send,
     /// The connection executes the plan, and then this blocking command.
-    Block(&'static Spec, Duration),
+    Block {
+        spec: &'static Spec,
+        timeout: Duration,
+        is_cached: bool,
+    },
     Changes(&'static Spec),
     Subscribe(&'static Spec, Topic),
     Unsubscribe(&'static Spec, Topic),
@@ -256,12 +260,12 @@ impl ClientConnection<'_> {
             |transaction| Step::Node(Series { transaction, version, requests: request..request + 1, spec });
         let error = match spec.run {
             Run::Read(_) | Run::Write(_) => {
-                self.session.note_reads(self.server, self.connection.id, spec, words);
+                let is_cached = self.session.note_reads(self.server, self.connection.id, spec, words);
                 if spec.has(BLOCKING)
                     && let Some(timeout) = blocking::timeout_of(spec, &words.borrowed())
                 {
                     self.note_keys(spec, batch, request);
-                    return Next::Block(spec, timeout);
+                    return Next::Block { spec, timeout, is_cached };
                 }
                 let row = Row::of(spec);
                 let command = self.checked(batch, request, row);

@@ -81,7 +81,7 @@ impl ClientConnection<'_> {
     #[inline(never)]
     fn watch_inbox(&mut self, deadline: Option<Instant>) -> Result<(), Disconnected> {
         let inbox = &self.connection.data.inbox;
-        if self.server.listener.is_encrypted() && inbox.is_empty() {
+        if self.server.listener.is_encrypted() && !inbox.needs_push_queue() {
             // The TLS session may have input that the socket no longer has.
             let mut arrived = Vec::new();
             self.stream.append_arrived(&mut arrived, self.read_bytes);
@@ -90,7 +90,7 @@ impl ClientConnection<'_> {
                 return Ok(());
             }
         }
-        while inbox.is_empty() {
+        while !inbox.needs_push_queue() {
             select! {
                 biased;
                 _ = on(self.stream.new_input()) => return Ok(()),
@@ -101,9 +101,9 @@ impl ClientConnection<'_> {
         self.serve_inbox()
     }
 
-    /// Begins a push queue if invalidations wait for one.
+    /// Begins a push queue if invalidations wait for one, or are expected.
     pub(super) fn serve_inbox(&mut self) -> Result<(), Disconnected> {
-        if self.lacks_push_queue() && !self.connection.data.inbox.is_empty() {
+        if self.lacks_push_queue() && self.connection.data.inbox.needs_push_queue() {
             self.push_queue()?;
             self.hold_pushes(false);
         }

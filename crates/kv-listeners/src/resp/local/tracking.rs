@@ -36,6 +36,7 @@ impl Session {
     }
 
     /// Notes the keys of a request that is about to be executed, if the client caches them.
+    /// Returns whether it does.
     #[inline(always)]
     pub(in crate::resp) fn note_reads(
         &self,
@@ -43,14 +44,27 @@ impl Session {
         connection: u64,
         spec: &Spec,
         words: Arguments<'_>,
-    ) {
-        let Some(tracking) = self.tracking.as_ref().filter(|_| spec.has(READONLY | LUA)) else { return };
+    ) -> bool {
+        let Some(tracking) = self.tracking.as_ref().filter(|_| spec.has(READONLY | LUA)) else {
+            return false;
+        };
         tracking.has_read.store(true, Ordering::SeqCst);
-        if tracking.prefixes.is_none() && tracking.opts_in.is_none_or(|it| it == self.has_opted) {
+        let caches = tracking.opts_in.is_none_or(|it| it == self.has_opted);
+        if caches && tracking.prefixes.is_none() {
+            if may_read_any_key(spec, words) {
+                server.tracking_table.note_read_of_any_key(connection);
+            }
             spec.keys_of(&words)
                 .for_each(|(index, _)| server.tracking_table.note_read(connection, words.get(index)));
         }
+        caches
     }
+}
+
+/// Whether a request may read keys that it does not name: a script, or a sort by patterns.
+fn may_read_any_key(spec: &Spec, words: Arguments<'_>) -> bool {
+    let is_pattern = |word: &[u8]| word.contains(&b'*');
+    (spec.has(LUA) && !spec.key_specs.is_empty()) || (spec.name == "sort_ro" && words.tail(2).any(is_pattern))
 }
 
 pub(super) fn tracking(context: &mut Context<'_>, words: Arguments<'_>) {
@@ -93,6 +107,9 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
     match lower(words, 2).as_str() {
         "on" => {
             context.server.delivery.await_current_log()?;
+            if let Some(receiver) = &new.redirect {
+                context.server.redirects.prepare(receiver)?;
+            }
         }
         "off" => return Ok(None),
         _ => return Err(SYNTAX.into()),

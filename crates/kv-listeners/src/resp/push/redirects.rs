@@ -29,11 +29,15 @@ use crate::listener::Listener;
 use crate::resp::client::Client;
 use crate::resp::encode::{Output, Version};
 use crate::resp::inbox::Inbox;
-use crate::resp::other_nodes::{OtherNode, OtherNodes};
+use crate::resp::other_nodes::{OtherNode, OtherNodes, Silence};
 
 /// The first word of the question. Each invalidation follows as its receiver, the number of its
 /// keys, and the keys. No keys stand for all keys.
 pub(in crate::resp) const INVALIDATE: &str = "invalidate";
+
+/// The first word of the question that announces invalidations. The receiver follows. Nodes of
+/// 0.7.0, which drop some invalidations, refuse it.
+pub(in crate::resp) const PREPARE: &str = "prepare-redirect";
 
 /// Follows the ID of a receiver in a response if that is [`Receipt::Deaf`].
 const DEAF: &str = " deaf";
@@ -126,6 +130,32 @@ impl Redirects {
     /// Ends the fiber, once the server has stopped.
     pub(in crate::resp) fn wake(&self) {
         self.needs_fiber.notify_one();
+    }
+
+    /// Prepares the connection that `REDIRECT` names.
+    ///
+    /// # Errors
+    /// Its node may drop invalidations. The text is for the client.
+    pub(in crate::resp) fn prepare(&self, receiver: &Receiver) -> Result<(), String> {
+        let Some(node) = &receiver.node else {
+            self.prepare_here(&word(receiver.id));
+            return Ok(());
+        };
+        match self.other_nodes.ask(node, vec![Bytes::from(PREPARE), word(receiver.id)]) {
+            Ok(_) => Ok(()),
+            Err(Silence::Refused) => Err(format!(
+                "ERR {node} runs a release that may drop invalidations. Redirect to a connection of this node"
+            )),
+            Err(silence) => Err(node.error(silence)),
+        }
+    }
+
+    /// Has a connection of this node begin its push queue, if it speaks RESP3.
+    pub(in crate::resp) fn prepare_here(&self, id: &[u8]) {
+        let client = str::from_utf8(id).ok().and_then(|id| self.listener.get(id.parse().ok()?));
+        if let Some(client) = client.filter(|client| client.data.watches_inbox()) {
+            client.data.inbox.note_named();
+        }
     }
 
     /// Invalidates keys that `reader` has read, or all keys if there are none. It does not wait.

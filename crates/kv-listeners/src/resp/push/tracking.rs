@@ -3,6 +3,10 @@
 //! A key is noted before its read is sent to the leader, and invalidated when this node applies a
 //! change of it. An invalidation waits in the [push queue](super::queue) for the replies of its
 //! client's batch, so it never overtakes the value that it is about.
+//!
+//! A script may read keys that it does not declare, and only the node that runs it knows them. So
+//! its client counts as a reader of any key: it empties its cache at the next change that it is not
+//! told of by name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -78,7 +82,9 @@ struct Table {
     broadcasts: BTreeMap<u64, Arc<Tracking>>,
     /// The connections that have read each key. Some may have ended.
     keys: BTreeMap<Bytes, SmallVec<u64, 2>>,
-    /// How many connections that are, for all keys together.
+    /// The connections that may have read keys beyond those in `keys`.
+    readers_of_any_key: BTreeSet<u64>,
+    /// The readers in `keys`, for all keys together.
     items: usize,
     key_bytes: usize,
     charge: Option<Charge>,
@@ -135,6 +141,9 @@ impl TrackingTable {
         let forgotten = self.table.lock(|table| {
             table.clients.remove(&connection);
             table.broadcasts.remove(&connection);
+            if tracking.is_none() {
+                table.readers_of_any_key.remove(&connection);
+            }
             let own = tracking.map(|tracking| (connection, Arc::clone(tracking)));
             table.broadcasts.extend(own.clone().filter(|(_, tracking)| tracking.prefixes.is_some()));
             table.clients.extend(own);
@@ -149,6 +158,26 @@ impl TrackingTable {
         let key = Bytes::copy_from_slice(key);
         self.table.lock(|table| table.add_reader(key, connection, &self.budget));
         self.trim();
+    }
+
+    /// Notes that a connection is about to read keys that this node does not know.
+    pub(in crate::resp) fn note_read_of_any_key(&self, connection: u64) {
+        self.table.lock(|table| table.readers_of_any_key.insert(connection));
+    }
+
+    /// Invalidates a key after the reply to a blocked read. An invalidation may have overtaken that
+    /// reply, which would then stay in the cache.
+    pub(in crate::resp) fn follow_blocked_read(&self, connection: u64, key: &[u8]) {
+        let key = Bytes::copy_from_slice(key);
+        let may_be_overtaken = self.table.lock(|table| {
+            match table.broadcasts.get(&connection).and_then(|tracking| tracking.prefixes.as_ref()) {
+                Some(prefixes) => prefixes.iter().any(|prefix| key.starts_with(prefix)),
+                None => table.keys.get(&key).is_none_or(|readers| !readers.contains(&connection)),
+            }
+        });
+        if may_be_overtaken {
+            self.send_invalidation(connection, &[&key]);
+        }
     }
 
     /// Invalidates the keys beyond `tracking-table-max-keys`, or beyond a share of the budget.
@@ -173,7 +202,13 @@ impl TrackingTable {
             return;
         }
         for (key, changes) in keys {
-            let readers = self.table.lock(|table| table.take_readers(key, changes.author));
+            let (readers, unnamed) = self.table.lock(|table| {
+                let readers = table.take_readers(key, changes.author);
+                let is_unaware = |it: &u64| *it != changes.author && readers.binary_search(it).is_err();
+                let unnamed = Vec::from_iter(table.readers_of_any_key.extract_if(.., is_unaware));
+                (readers, unnamed)
+            });
+            unnamed.into_iter().for_each(|reader| self.send_invalidation(reader, &[]));
             // One that has changed to `BCAST` since its read hears of the key below, or not at all.
             let reads = |reader: &u64| !self.table.lock(|table| table.broadcasts.contains_key(reader));
             readers.into_iter().filter(reads).for_each(|reader| self.send_invalidation(reader, &[key]));
@@ -276,6 +311,7 @@ impl Table {
         self.items = 0;
         self.key_bytes = 0;
         self.charge = None;
+        self.readers_of_any_key.clear();
         std::mem::take(&mut self.keys)
     }
 

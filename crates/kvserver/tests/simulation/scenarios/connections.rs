@@ -211,6 +211,62 @@ fn a_receiver_with_resp3_needs_no_subscription() {
 }
 
 #[test]
+fn the_first_invalidations_of_a_receiver_name_their_keys_however_many_they_are() {
+    scenario(Layout::default(), |cluster| {
+        let keys = Vec::from_iter((1000..1400).map(|number| number.to_string()));
+        for node in [cluster.leader(0), cluster.followers(0).remove(0)] {
+            let (mut receiver, id) = with_id(node.connect());
+            receiver.call("HELLO 3");
+            let mut reader = cluster.leader(0).connect();
+            reader.call(&format!("CLIENT TRACKING ON REDIRECT {id}\nMGET {}", keys.join(" ")));
+            cluster.leader(0).connect().call(&format!("MSET {} 1", keys.join(" 1 ")));
+            keys.iter().for_each(|key| assert_eq!(receiver.reply().texts(), ["invalidate", key.as_str()]));
+        }
+    });
+}
+
+#[test]
+fn a_read_of_a_key_that_its_request_does_not_name_is_invalidated() {
+    scenario(Layout::default(), |cluster| {
+        let mut writer = cluster.leader(0).connect();
+        writer.call("RPUSH items 1");
+        for read in [
+            "EVAL_RO \"return redis.call('get', 'price1')\" 1 items",
+            "MULTI\nEVAL \"return redis.call('get', 'price1')\" 0\nEXEC",
+            "SORT_RO items GET price*",
+        ] {
+            let mut reader = cluster.followers(0)[0].connect();
+            assert_eq!(reader.receive(SECOND), Err(Silence::TimedOut));
+            reader.call("HELLO 3\nCLIENT TRACKING ON");
+            reader.call(read);
+            writer.call("INCR price1");
+            let push = reader.reply();
+            assert!(matches!(&push, Value::Push(parts) if parts[1] == Value::Null), "{read}: {push:?}");
+            writer.call("INCR price1");
+            assert_eq!(reader.receive(SECOND), Err(Silence::TimedOut), "{read}");
+        }
+    });
+}
+
+#[test]
+fn the_reply_to_a_blocked_read_is_not_cached_for_ever() {
+    for options in ["", "BCAST"] {
+        scenario(Layout::default(), |cluster| {
+            let mut reader = cluster.followers(0)[0].connect();
+            reader.call(&format!("HELLO 3\nCLIENT TRACKING ON {options}"));
+            reader.send("XREAD BLOCK 0 STREAMS prices 0");
+            assert_eq!(reader.receive(SECOND), Err(Silence::TimedOut));
+            // This invalidates the key, and the reader goes on waiting.
+            cluster.leader(0).connect().call("XGROUP CREATE prices group 0 MKSTREAM");
+            assert_eq!(reader.reply().texts(), ["invalidate", "prices"]);
+            cluster.leader(0).connect().call("XADD prices * price 1");
+            while matches!(reader.reply(), Value::Push(_)) {}
+            assert_eq!(reader.reply().texts(), ["invalidate", "prices"], "{options}");
+        });
+    }
+}
+
+#[test]
 fn an_idle_connection_with_resp3_can_be_killed() {
     scenario(Layout::default(), |cluster| {
         let (mut idle, id) = with_id(cluster.leader(0).connect());
