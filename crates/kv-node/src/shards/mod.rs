@@ -75,7 +75,6 @@ mod spread;
 #[cfg(test)]
 mod tests;
 
-pub use crate::group::is_refused_by_shards;
 pub(crate) use driver::record;
 pub(crate) use router::Backoff;
 pub use router::Port;

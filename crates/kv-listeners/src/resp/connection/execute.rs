@@ -6,8 +6,8 @@
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
-use kv_node::group::{Answers, RequestOptions};
-use kv_node::shards::{Port, is_refused_by_shards};
+use kv_node::group::{Answers, RequestOptions, is_refused_by_shards};
+use kv_node::shards::Port;
 use kv_node::traces::{Traces, names};
 use kv_process::metrics::Sample;
 use kv_protocol::command::{Error, Program, ReadMode, Reply};
@@ -413,6 +413,9 @@ impl ClientConnection<'_> {
         });
         self.server.metrics.duration.observe_many(time::now().saturating_duration_since(start), 1);
         self.note_answer(&programs[0], answer.as_ref().err());
+        if is_refused_by_shards(&answer) {
+            self.note_refusal_by_shards();
+        }
         answer
     }
 

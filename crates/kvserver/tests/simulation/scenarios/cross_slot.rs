@@ -207,7 +207,6 @@ fn nothing_of_a_pipeline_runs_after_shards_have_refused_a_request() {
     two_shards(|cluster| {
         let mut client = cluster.leader(0).connect();
         client.call("SET b original");
-        let undeclared = expand("CALL 1 b SET a copy");
         for refused in [
             "COPY b a",
             "MSET a copy c copy",
@@ -215,12 +214,23 @@ fn nothing_of_a_pipeline_runs_after_shards_have_refused_a_request() {
             "BLMOVE b a LEFT LEFT 0",
             "SWAPDB 0 1",
             "SORT b BY w* STORE {b}copy",
-            &undeclared,
+            "WATCH a b",
+            "MULTI\nDEL b\nSWAPDB 0 1\nEXEC",
+            "MULTI\nDEL b\nCALL 1 b DBSIZE\nEXEC",
+            "CALL 1 b SET a copy",
+            "CALL 1 b KEYS *",
+            "CALL 1 b SORT b BY w*",
+            "EVAL redis.call(ARGV[1],KEYS[1]);redis.pcall(ARGV[2]) 1 b DEL FLUSHDB",
         ] {
+            let refused = expand(refused);
             // The pipeline must arrive in one piece.
             fiber_runtime::sim::network::set_splits(false);
-            assert!(client.call(&format!("{refused}\nPING\nDEL b")).is_unavailable(), "{refused}");
-            assert_eq!(client.call("GET b").text(), "original", "{refused}");
+            for rest in ["PING\nDEL b", "DEL b", "GET b"] {
+                assert!(client.call(&format!("GET b\n{refused}\n{rest}")).is_unavailable(), "{refused}");
+                assert_eq!(client.call("GET b").text(), "original", "{refused}");
+                // A refused `WATCH` fails the next transaction.
+                client.call("UNWATCH");
+            }
         }
     });
 }
