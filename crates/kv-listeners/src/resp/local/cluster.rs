@@ -57,7 +57,8 @@ fn count_disks(context: &mut Context<'_>, words: Arguments<'_>) -> Result<[usize
     let wanted = super::integer(words.get(2)).ok().and_then(|wanted| usize::try_from(wanted).ok());
     let wanted = wanted.ok_or("ERR value is out of range, must be positive")?;
     let timeout = timeout(words.get(3))?;
-    if context.server.node.settings().sync == SyncMode::Full {
+    let settings = context.server.node.settings();
+    if settings.sync == SyncMode::Full && !settings.is_transient {
         return Ok([1, await_replicas(context, wanted, timeout)]);
     }
     match local {

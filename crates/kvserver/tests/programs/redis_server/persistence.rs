@@ -38,6 +38,14 @@ fn a_node_without_persistence_keeps_neither_keys_nor_users_however_it_ends() {
 }
 
 #[test]
+fn a_node_without_persistence_reports_no_copy_on_disk() {
+    let volume = Volume::new();
+    let _server = volume.start(&NO_PERSISTENCE);
+    let reply = volume.ask("waitaof 1 0 0");
+    assert!(reply.contains("WAITAOF cannot be used"), "{reply}");
+}
+
+#[test]
 fn a_node_with_a_log_refuses_to_go_without_persistence() {
     let volume = Volume::new();
     let server = volume.start(&[]);
