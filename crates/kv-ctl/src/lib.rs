@@ -46,6 +46,7 @@ use bytes::Bytes;
 use clap::CommandFactory as _;
 use kv_client::{Clerk, ClerkConfig, ClerkError, Lifetime, Operation, RuntimeClerk, Transaction, Watch};
 use kv_process::runtime::date::unix_time;
+use kv_protocol::command::Error;
 use kv_protocol::slots::Slots;
 use kv_protocol::wire::Extent;
 use kv_store::acl::record;
@@ -418,7 +419,10 @@ impl Session {
                 let unlock = move |clerk: &Clerk| {
                     record::unlock(|program| run_one(clerk, program), deletes_unreadable, unix_time())
                 };
-                clerk.run(unlock).map_err(|error| CtlError::Start(error.to_string()))?;
+                clerk.run(unlock).map_err(|error| match error {
+                    Error::OutcomeUnknown { reason } => ClerkError::OutcomeUnknown { reason }.into(),
+                    error => CtlError::Start(error.to_string()),
+                })?;
                 output.is_done("user", "default");
                 Ok(OK)
             }

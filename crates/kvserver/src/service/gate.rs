@@ -22,7 +22,7 @@ use kv_node::auth::rights::Rights;
 use kv_node::auth::users::Auth;
 use kv_node::changes::wire;
 use kv_process::metrics::{Counter, Registry};
-use kv_protocol::command::{Call, Error, Origin, Program};
+use kv_protocol::command::{Call, Error, Origin, Program, Refusal};
 use kv_protocol::throttle::Throttle;
 use kv_protocol::wire::programs::ORIGIN;
 use kv_protocol::wire::{is_refusal, login};
@@ -181,9 +181,13 @@ impl Gate {
         if !self.auth.doubts_shared_users() || origin(cx).is_some() || !is_for_keys() {
             return Ok(());
         }
-        match self.auth.current_users(deadline(cx)).map_err(cannot_check)?.default_user().is_open() {
-            true => Ok(()),
-            false => Err(Status::not_executed(Code::Unauthenticated, "this store needs a login")),
+        let no_leader = Err(Error::refused(Refusal::NoLeader));
+        match if self.auth.has_leader() { self.auth.users_for_login() } else { no_leader } {
+            Ok(users) if !users.default_user().is_open() => {
+                Err(Status::not_executed(Code::Unauthenticated, "this store needs a login"))
+            }
+            Err(error) if self.auth.may_lack_shared_users() => Err(cannot_check(error)),
+            _ => Ok(()),
         }
     }
 

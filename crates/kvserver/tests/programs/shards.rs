@@ -125,6 +125,30 @@ fn a_cluster_gets_a_shard_and_loses_it_again() {
 }
 
 #[test]
+fn a_shard_that_misses_a_change_of_the_users_serves_no_clerk_without_shard_0() {
+    let (host, new_host) = (own_host(), own_host());
+    let first = fixture_at(&host, 1, "");
+    let second = fixture_at(&new_host, 1, "cluster=second\n");
+    let (first_node, second_node) = (start_node(&first), start_node(&second));
+    printed(&first, "shard enable");
+    printed(&first, &format!("shard add {new_host}:11000"));
+    printed(&first, "shard rebalance");
+    printed(&first, "put a 1");
+    drop(second_node);
+    assert_fails(&first.kvctl(&["unlock", "--timeout-ms", "20000"]), 3, "outcome unknown");
+    drop(first_node);
+
+    let start = |fixture: &Fixture| Guard::start(fixture.kvserver(&["--id", "0"]).stderr(Stdio::null()));
+    let _second_node = start(&second);
+    // Without the configuration file, it has no cluster secret.
+    let address = format!("{new_host}:11000");
+    let get = || Command::new(kvctl_path()).args(["-e", &address, "get", "a"]).output().unwrap();
+    wait_until("the shard refuses", || text(&get()).contains("cannot check the user"));
+    let _first_node = start(&first);
+    wait_until("the shard serves", || get().status.success());
+}
+
+#[test]
 fn enable_and_its_dry_run_fail_beside_requests_that_shards_would_break() {
     let host = own_host();
     let fixture = fixture_at(&host, 1, "");
