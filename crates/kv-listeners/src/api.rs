@@ -162,6 +162,9 @@ pub trait Cluster {
     fn record_pause(&self, length: Option<Duration>, holds_all: bool, deadline: Instant)
     -> Result<(), Error>;
 
+    /// Whether this node has applied what its shard had committed at the node's start.
+    fn is_caught_up(&self) -> bool;
+
     /// What is left of the recorded pause, if that holds reads, too.
     fn recorded_pause_of_all(&self) -> Duration;
 

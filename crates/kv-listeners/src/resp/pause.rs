@@ -12,6 +12,8 @@ pub(super) struct Pause {
     /// Whether `state` may have a pause. Relaxed, because `state` decides.
     is_on: AtomicBool,
     state: Spin<State>,
+    /// Whether this node knows of a pause from before its start, or that there is none.
+    is_known: AtomicBool,
     ended: Notify,
 }
 
@@ -48,6 +50,14 @@ impl Pause {
         if is_over {
             self.ended.notify_all();
         }
+    }
+
+    pub(super) fn note_known(&self) {
+        self.is_known.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_known(&self) -> bool {
+        self.is_known.load(Ordering::Acquire)
     }
 
     pub(super) fn end(&self) {

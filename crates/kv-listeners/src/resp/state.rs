@@ -244,7 +244,11 @@ impl ServerState {
 
     /// Continues a pause of all commands that has begun before this node's start.
     pub(super) fn follow_pause(&self) {
+        let has_caught_up = !self.pause.is_known() && self.node.is_caught_up();
         self.pause.follow_log(self.node.recorded_pause_of_all());
+        if has_caught_up {
+            self.pause.note_known();
+        }
     }
 
     /// Takes over what `CONFIG SET` has changed at any node.

@@ -384,6 +384,10 @@ impl Cluster for Api {
         marks.map_or(Ok(()), |marks| self.stored_settings.store_settings(&marks, deadline))
     }
 
+    fn is_caught_up(&self) -> bool {
+        self.group.is_caught_up()
+    }
+
     fn recorded_pause_of_all(&self) -> Duration {
         self.group.marked_pause_of_all()
     }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kv_protocol::command::{Error, Program, Refusal};
+use kv_process::runtime::date::unix_time;
+use kv_protocol::command::reserved::{self, PAUSE_ALL_SETTING, PAUSE_END_SETTING, RESERVED_DATABASE};
+use kv_protocol::command::{Call, Error, Program, Refusal, Reply};
 use kv_store::acl::Directory;
 use kv_store::redis::spec::{
     ALLOW_BUSY, DIAGNOSTIC, INTERNAL, LOADING, NO_AUTH, READONLY, SKIP_MONITOR, WRITE,
@@ -125,6 +127,10 @@ impl ClientConnection<'_> {
         if !is_ready && self.needs_newest_users(spec) {
             self.fetch_users(spec, words)?;
         }
+        if !self.server.pause.is_known() && matches!(spec.run, Run::Read(_) | Run::Write(_)) {
+            let checked = self.check_missed_pause();
+            checked.map_err(|error| self.error_line(words, &error))?;
+        }
         self.check_busy(spec)?;
         spec.check_reserved(self.session.database, &words)?;
         self.session.check_rights(words).map_err(|denied| {
@@ -178,6 +184,26 @@ impl ClientConnection<'_> {
             self.error_line(words, &error)
         })?;
         self.take_users(&users)
+    }
+
+    /// Refuses a request if the leader has a pause of all commands that this node has yet to apply.
+    #[cold]
+    fn check_missed_pause(&mut self) -> Result<(), Error> {
+        if !self.server.node.reaches_leader() {
+            return Ok(());
+        }
+        let deadline = self.session.pipeline.deadline(&self.server.timeouts)?;
+        let mark = |name: &str| -> Result<u128, Error> {
+            let words = vec!["GET".into(), reserved::key(reserved::SETTING, name.as_bytes())];
+            let program = Program::Single(Call { database: RESERVED_DATABASE, words });
+            let Reply::Bulk(value) = self.server.node.run_in(None, program, deadline)? else { return Ok(0) };
+            Ok(str::from_utf8(&value).ok().and_then(|text| text.parse().ok()).unwrap_or(0))
+        };
+        if mark(PAUSE_ALL_SETTING)? == 1 && mark(PAUSE_END_SETTING)? > unix_time().as_millis() {
+            return Err(Error::refused(Refusal::Starting));
+        }
+        self.server.pause.note_known();
+        Ok(())
     }
 
     fn take_users(&mut self, users: &Arc<Directory>) -> Result<(), ErrorLine> {
