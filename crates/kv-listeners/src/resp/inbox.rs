@@ -1,7 +1,7 @@
 //! `Inbox`: the invalidations for a connection that cannot send them yet.
 //!
-//! A RESP3 connection begins its [push queue](super::push::queue) when `REDIRECT` names it, or its inbox
-//! has a key. A RESP2 connection empties its inbox when it subscribes.
+//! A RESP3 connection begins its [push queue](super::push::queue) when `REDIRECT` names it, or its
+//! inbox has a key. A RESP2 connection empties its inbox when it subscribes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -23,7 +23,7 @@ struct State {
     ordered: Option<(Instant, bool)>,
     /// The end of the pause of all commands in the log.
     recorded: Option<Instant>,
-    /// Whether this node was told to end a pause since its start. Its log may lag behind that.
+    /// Whether this node has ended a pause by order since its start. Its log may lag behind that.
     has_ended: bool,
 }
 

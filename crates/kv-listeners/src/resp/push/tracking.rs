@@ -5,8 +5,8 @@
 //! client's batch, so it never overtakes the value that it is about.
 //!
 //! A script may read keys that it does not declare, and only the node that runs it knows them. So
-//! its client counts as a reader of any key: it empties its cache at the next change that it is not
-//! told of by name.
+//! its client counts as a reader of any key: it empties its cache at the next change that is not
+//! reported to it by name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
