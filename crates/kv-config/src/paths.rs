@@ -15,21 +15,32 @@ pub(crate) struct RelativePath {
     origin: Origin,
     written: PathBuf,
     anchored: PathBuf,
+    file: PathBuf,
 }
 
 impl RelativePath {
     /// Refuses the path if the working directory has another one of that name. A node may have its
-    /// data, its archive or its password there, and must not start without them.
+    /// data, its archive or its password there, and must not start without them. If the file is a
+    /// symbolic link, the same holds for data beside its target.
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
-        let RelativePath { key, origin, written, anchored } = self;
-        let Ok(here) = written.canonicalize() else { return Ok(()) };
+        self.check_against(&self.written, "the working directory")?;
+        match self.file.canonicalize() {
+            Ok(target) if self.key == "data" => self
+                .check_against(&target.with_file_name(&self.written), "the directory of the link's target"),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_against(&self, other: &Path, owner: &str) -> Result<(), ConfigError> {
+        let RelativePath { key, origin, written, anchored, .. } = self;
+        let Ok(here) = other.canonicalize() else { return Ok(()) };
         let is_same = anchored.canonicalize().is_ok_and(|there| there == here);
         if is_same || (*key == "data" && !has_nodes(&here)) {
             return Ok(());
         }
         let problem = format!(
-            "{} starts at the directory of the configuration file, and so means {}. But the working directory has \
-             {here}. Give an absolute path, such as {key}={here}",
+            "{} starts at the directory of the configuration file, and so means {}. But {owner} has {here}. \
+             Give an absolute path, such as {key}={here}",
             written.display(),
             anchored.display(),
             here = here.display(),
@@ -52,7 +63,7 @@ pub(crate) fn anchor(settings: &mut Settings, file: &Path, assignments: &Assignm
         if is_of_file && path.is_relative() && !is_url {
             let anchored = directory.join(&path);
             let written = std::mem::replace(path, anchored.clone());
-            relative.push(RelativePath { key, origin, written, anchored });
+            relative.push(RelativePath { key, origin, written, anchored, file: file.to_owned() });
         }
     }
     relative
@@ -83,6 +94,22 @@ mod tests {
         assert_eq!(
             [own.password_file, own.log_file, own.archive, own.backup_dir].map(Option::unwrap),
             ["/etc/kv/pw", "/var/log/kv", "s3://bucket/kv", "/etc/kv/../backups"].map(PathBuf::from)
+        );
+    }
+
+    #[test]
+    fn a_link_to_a_file_does_not_pass_over_the_store_beside_that_file() {
+        let [real, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let [file, link] = [&real, &other].map(|folder| folder.path().join("kv.conf"));
+        let text = "node0ip=127.0.0.1\nnode0port=1000\n";
+        std::fs::write(&file, text).unwrap();
+        std::os::unix::fs::symlink(&file, &link).unwrap();
+        assert!(Config::parse_with_remarks(&link, text, [], []).is_ok());
+        std::fs::create_dir_all(real.path().join("data/node-0")).unwrap();
+        assert!(Config::parse_with_remarks(&file, text, [], []).is_ok());
+        assert!(
+            Config::parse_with_remarks(&link, text, [], [])
+                .is_err_and(|it| it.to_string().contains("link's target"))
         );
     }
 

@@ -93,7 +93,7 @@ fn a_generated_password_is_kept_in_a_file_and_never_altered_in_silence() {
         let flag = pairs(&[("password", secret)]);
         for (environment, flags) in [(variable, vec![]), (vec![], flag)] {
             let said = match Config::assemble(Path::new("t.conf"), NODES, environment, flags) {
-                Ok((_, _, remarks)) => remarks.concat(),
+                Ok((_, Observations { remarks, .. })) => remarks.concat(),
                 Err(error) => error.to_string(),
             };
             assert!(said.contains("password_file") && !said.contains(secret), "{secret}: {said}");
@@ -305,7 +305,7 @@ fn ids_may_begin_anywhere_and_have_gaps() {
 #[test]
 fn files_of_the_original_project_are_read() {
     let text = "node0ip=127.0.1.1\nnode0port=26603\nnode1ip=127.0.1.1\nnode1port=26604\nnode1ip=127.0.1.1\nnode1port=7788\n";
-    let (config, _, remarks) = Config::assemble(Path::new("t.conf"), text, [], []).unwrap();
+    let (config, Observations { remarks, .. }) = Config::assemble(Path::new("t.conf"), text, [], []).unwrap();
     assert_eq!(config.nodes[&1].rpc, "127.0.1.1:26604".parse().unwrap());
     assert_eq!(remarks[1], "t.conf:6: node1port was already given at t.conf:4; this line is ignored");
     assert_error(&format!("{text}node0resp=5\n"), "t.conf:5: node1ip was already given at t.conf:3");
