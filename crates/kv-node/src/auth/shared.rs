@@ -54,7 +54,7 @@ impl Auth {
         self.group.store.routes().is_none_or(|it| it.own.shard == FIRST_SHARD)
     }
 
-    /// Returns the users that `read` gets from the leader of this shard, once they are fit to decide.
+    /// Returns the users that `read` gets from this shard, once they are fit to decide.
     ///
     /// # Errors
     /// Those of `read`, or the shard may lack a change of the users until `deadline`.

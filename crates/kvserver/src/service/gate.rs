@@ -169,8 +169,8 @@ impl Gate {
         waited.map_err(|error| Status::not_executed(Code::Unavailable, error.to_string()))
     }
 
-    /// A shard that may lack a change of the users keeps its keys from clerks without a login. Other
-    /// calls pass, because they may bring that change, or repair shard 0.
+    /// A shard that may lack a change of the users keeps its keys from clerks without a login.
+    /// Other calls pass, because they may bring that change, or repair shard 0.
     fn check_stranger(&self, cx: &CallContext, service: &str, method: &str) -> Result<(), Status> {
         admit_stranger(&self.auth, cx)?;
         let is_for_keys = || match FOR_USERS.iter().find(|row| (row.0, row.1) == (service, method)) {
