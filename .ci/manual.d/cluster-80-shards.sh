@@ -3,14 +3,14 @@
 # addresses, and shard 1 is lost. No key of the backup is lost.
 # shellcheck disable=SC2086
 moon() { redis-cli $REDIS "$@"; }
-has_all_keys() { [ "$(printf 'exists key%s\n' {1..100} | moon | grep -cx 1)" = 100 ]; }
+has_all_keys() { [ "$(printf 'exists key%s\n' {1..100} | moon --raw | grep -cx 1)" = 100 ]; }
 on() { # command, last number of an address...
     local machine
     for machine in "${@:2}"; do ssh "192.0.2.$machine" "$1" || return; done
 }
 
 begin docs/operate/shards.md
-printf 'set key%s value\n' {1..100} | moon >/dev/null
+printf 'set key%s value\n' {1..100} | moon --raw >/dev/null
 follow docs/operate/shards.md#enable-sharding
 if [ -n "${ARCHIVE:-}" ]; then # The page says to give the new machines access.
     drop_ins=/etc/systemd/system/kvserver.service.d

@@ -173,6 +173,9 @@ impl Status for Api {
         self.auth.check_lockout()?;
         self.reporter.readiness()?;
         self.stored_settings.check_edits()?;
+        if !self.group.config.is_witness && self.auth.may_lack_shared_users() {
+            return Err("shard 0 has not confirmed the users of this shard yet".to_owned());
+        }
         if self.auth.has_new_password() {
             return Err("the changed password of the configuration is not in force yet".to_owned());
         }

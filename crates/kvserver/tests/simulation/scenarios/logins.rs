@@ -163,9 +163,11 @@ fn a_shard_that_returns_without_shard_0_admits_nobody() {
             for request in ["AUTH app old", "SCRIPT EXISTS a", "CLIENT LIST", "SUBSCRIBE news"] {
                 assert!(node.connect().call(request).is_unavailable(), "{node}: {request}");
             }
+            assert!(node.readiness().is_err_and(|reason| reason.contains("shard 0 has not confirmed")));
         }
         first.iter().for_each(|node| restart(cluster, node));
         for node in &second {
+            within(SETTLE_TIME, || node.readiness());
             assert_eq!(decided(node, "AUTH app old").error_code(), Some("WRONGPASS"));
             assert_eq!(decided(node, "CLIENT LIST").error_code(), Some("NOAUTH"));
         }
