@@ -368,13 +368,13 @@ pub(super) enum Appended {
 }
 
 /// What must happen before an operation.
-enum Postponed {
+enum Precondition {
     /// Keys are removed or evicted. The value is the room that is needed, in bytes.
-    ForMemory(u64),
+    Memory(u64),
     /// Expired keys are removed, and none is evicted.
-    ForExpiry,
+    Expiry,
     /// Blocked clients must first get the elements that the operation would discard.
-    ForClients,
+    Clients,
 }
 
 /// Jobs that are executed at one time of the log, on one revision of the store.
@@ -542,12 +542,12 @@ impl JobBatch<'_> {
             }
             match self.postponement(operation, may_free) {
                 None => break texts,
-                Some(Postponed::ForMemory(bytes)) => {
+                Some(Precondition::Memory(bytes)) => {
                     may_free = self.make_room(bytes, is_repeated);
                     is_repeated = true;
                 }
-                Some(Postponed::ForExpiry) => _ = self.free_expired(),
-                Some(Postponed::ForClients) => self.serve_clients(head.origin.request_id),
+                Some(Precondition::Expiry) => _ = self.free_expired(),
+                Some(Precondition::Clients) => self.serve_clients(head.origin.request_id),
             }
             if self.room.is_outdated {
                 return None;
@@ -616,14 +616,14 @@ impl JobBatch<'_> {
 
     /// Returns what must happen first, if the attempt is to be dropped and made again.
     #[inline(always)]
-    fn postponement<T: Operation>(&mut self, operation: &T, may_free: bool) -> Option<Postponed> {
+    fn postponement<T: Operation>(&mut self, operation: &T, may_free: bool) -> Option<Precondition> {
         let write_batch = &mut self.write_batch;
         if write_batch.has_no_room() && write_batch.may_have_expired() {
-            return Some(Postponed::ForExpiry);
+            return Some(Precondition::Expiry);
         }
         if write_batch.stopped() == Some(Stop::Memory) {
             if may_free && (self.room.policy().is_some() || write_batch.may_have_expired()) {
-                return Some(Postponed::ForMemory(write_batch.growth_bytes().max(1).cast_unsigned()));
+                return Some(Precondition::Memory(write_batch.growth_bytes().max(1).cast_unsigned()));
             }
             // The refusal of a very large write does not show that smaller writes fail, so it is
             // not noted.
@@ -638,7 +638,7 @@ impl JobBatch<'_> {
             && write_batch.stopped().is_none();
         let has_claimed =
             may_discard && self.blocked_clients.claim_discarded(write_batch, operation.commands());
-        has_claimed.then_some(Postponed::ForClients)
+        has_claimed.then_some(Precondition::Clients)
     }
 
     /// Queues the entry of an attempt, or replaces its answer by a refusal. `answers` are those of

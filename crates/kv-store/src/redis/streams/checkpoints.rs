@@ -13,7 +13,7 @@ use bytes::Bytes;
 use kv_values::value::stream::{Facts, Id, Stream};
 
 use super::reads::Request;
-use super::{id, stream};
+use super::stream;
 use crate::keyspace::departed::Verdict;
 use crate::keyspace::write_batch::watch::Position;
 use crate::redis::{Words, WriteBatch};
@@ -54,23 +54,21 @@ pub fn may_miss_entry(batch: &WriteBatch<'_>, words: &[&[u8]], checkpoints: &[u8
         return true;
     };
     let since = Position { shard, gained, index };
-    request.keys.iter().zip(request.ids).zip(records).any(
-        |((key, after), [added, milliseconds, sequence])| {
-            // The command itself fails for a key of another type.
-            let (Ok(collection), Ok(after)) = (stream(batch, key), id(after, 0)) else { return false };
-            let stream = Stream(&collection);
-            let facts = stream.facts();
-            let last = Id::new(milliseconds, sequence);
-            let newer = last.next().map_or(0, |first| stream.ranks(first, Id::MAX).len()) as u64;
-            let exists = batch.get_from(batch.database(), key).is_some();
-            let has_all_newer = exists && facts.added == added.saturating_add(newer);
-            match batch.verdict_of_removals(batch.database(), key, since) {
-                // Equal counts prove nothing: they may be those of another stream with this name.
-                Verdict::Changed | Verdict::Unknown(_) => true,
-                Verdict::Unchanged => {
-                    !has_all_newer && facts.added > stream.len() as u64 && facts.last > after
-                }
-            }
-        },
-    )
+    request.keys.iter().zip(records).any(|(key, [added, milliseconds, sequence])| {
+        // The command itself fails for a key of another type.
+        let Ok(collection) = stream(batch, key) else { return false };
+        let stream = Stream(&collection);
+        let facts = stream.facts();
+        let last = Id::new(milliseconds, sequence);
+        let newer = last.next().map_or(0, |first| stream.ranks(first, Id::MAX).len()) as u64;
+        let exists = batch.get_from(batch.database(), key).is_some();
+        // One entry of the log can replace a stream, and that is no removal. The new stream has
+        // other counts, unless the old one had none.
+        let is_continued = facts.added == added.saturating_add(newer) && (added > 0 || newer == 0);
+        match batch.verdict_of_removals(batch.database(), key, since) {
+            // Equal counts prove nothing: they may be those of another stream with this name.
+            Verdict::Changed | Verdict::Unknown(_) => true,
+            Verdict::Unchanged => exists && !is_continued,
+        }
+    })
 }

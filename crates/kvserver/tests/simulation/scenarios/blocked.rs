@@ -378,10 +378,14 @@ fn a_job_executes_no_command_of_the_clients_that_go_on_waiting() {
 #[test]
 fn a_reader_that_no_leader_knows_gets_a_new_entry_or_an_error_for_it() {
     const ADD: &str = "XADD stream * name job";
-    for (before, meanwhile, is_lost) in [
-        ("PING", ADD.to_owned(), false),
+    for (before, meanwhile, may_be_lost) in [
+        (ADD, ADD.to_owned(), false),
         (ADD, "XADD stream MAXLEN 1 * name job".to_owned(), false),
-        (ADD, format!("DEL stream\n{ADD}"), false),
+        // The state does not show how often the stream was replaced.
+        ("PING", ADD.to_owned(), true),
+        ("PING", format!("{ADD}\nMULTI\nDEL stream\n{ADD}\nEXEC"), true),
+        (ADD, format!("DEL stream\n{ADD}"), true),
+        (ADD, format!("{ADD}\nMULTI\nDEL stream\n{ADD}\nEXEC"), true),
         ("PING", format!("{ADD}\nDEL stream"), true),
         ("PING", format!("{ADD}\nDEL stream\n{ADD}"), true),
         ("PING", format!("{ADD}\nFLUSHALL\n{ADD}"), true),
@@ -402,7 +406,7 @@ fn a_reader_that_no_leader_knows_gets_a_new_entry_or_an_error_for_it() {
             });
             producer.call(&meanwhile);
             cluster.reconnect(&node);
-            if is_lost {
+            if may_be_lost {
                 assert_eq!(reader.reply().error_code(), Some("UNBLOCKED"), "{meanwhile}");
             } else {
                 assert_job(&mut reader, 30 * SECOND);
