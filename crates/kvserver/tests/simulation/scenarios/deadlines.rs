@@ -204,7 +204,7 @@ fn a_write_of_a_clerk_that_arrives_late_is_not_executed() {
             let leader = cluster.leader(0);
             let node = &cluster.followers(0)[0];
             let config = ClerkConfig { timeout: SECOND, ..ClerkConfig::default() };
-            let clerk = Clerk::new(vec![node.rpc_address()], config.clone()).unwrap();
+            let clerk = Clerk::new(vec![node.rpc_address()], config).unwrap();
             write(&clerk, "first").unwrap();
             let direct = Clerk::new(vec![leader.rpc_address()], config).unwrap();
             write(&direct, "second").unwrap();
