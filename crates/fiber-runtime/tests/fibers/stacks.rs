@@ -121,6 +121,9 @@ fn under_a_limit_of_address_space_stacks_leave_room_for_the_heap() {
     if !alone() {
         return;
     }
+    // Otherwise a thread that starts late reserves an arena of 64 MiB while the test counts.
+    // SAFETY: the call only sets a parameter of the allocator.
+    assert_eq!(unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) }, 1);
     on_fibers(1, || {
         let bytes = (status("VmSize:") + (512 << 20)) as u64;
         let limit = libc::rlimit { rlim_cur: bytes, rlim_max: bytes };

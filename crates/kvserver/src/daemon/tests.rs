@@ -273,7 +273,8 @@ fn metrics_show_the_calls_between_the_nodes() {
         };
         let from = metrics(follower);
         let to = metrics(leader);
-        let forwarded = "calls_total{service=\"moon.kv.Kv\",method=\"Execute\",code=\"ok\"} 1\n";
+        // The first call only fetches the leader's clock for the deadline of the write.
+        let forwarded = "calls_total{service=\"moon.kv.Kv\",method=\"Execute\",code=\"ok\"} 2\n";
         assert!(from.contains(&format!("fiber_rpc_client_{forwarded}")), "{from}");
         assert!(to.contains(&format!("fiber_rpc_server_{forwarded}")), "{to}");
         assert!(from.contains("fiber_rpc_pool_created_total{pool=\"forward\"} 1\n"), "{from}");

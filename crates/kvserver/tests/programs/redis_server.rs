@@ -147,7 +147,11 @@ fn the_flags_of_compose_files_work_and_a_write_survives_a_crash() {
     drop(server);
     assert_fails(&volume.client("ping").output().unwrap(), 1, "Could not connect");
 
-    let server = volume.start(&["--appendonly", "yes", "--save", ""]);
+    let server = volume.start(&[]);
+    assert!(volume.ask("get k").starts_with("NOAUTH"), "a forgotten password opens nothing");
+    drop(server);
+    let server =
+        volume.start(&["--appendonly", "yes", "--save", "", "--user", "default on nopass ~* &* +@all"]);
     assert_eq!(volume.ask("get k"), "v");
     assert_eq!(
         volume.ask("config get maxmemory maxmemory-policy"),

@@ -196,7 +196,11 @@ impl ClientConnection<'_> {
         let mark = |name: &str| -> Result<u128, Error> {
             let words = vec!["GET".into(), reserved::key(reserved::SETTING, name.as_bytes())];
             let program = Program::Single(Call { database: RESERVED_DATABASE, words });
-            let Reply::Bulk(value) = self.server.node.run_in(None, program, deadline)? else { return Ok(0) };
+            // This node has not applied its log, whatever keeps the leader from answering.
+            let reply = self.server.node.run_in(None, program, deadline);
+            let Reply::Bulk(value) = reply.map_err(|_| Error::refused(Refusal::Starting))? else {
+                return Ok(0);
+            };
             Ok(str::from_utf8(&value).ok().and_then(|text| text.parse().ok()).unwrap_or(0))
         };
         if mark(PAUSE_ALL_SETTING)? == 1 && mark(PAUSE_END_SETTING)? > unix_time().as_millis() {

@@ -21,11 +21,11 @@ const MORE_EXTREMES: [&str; 3] = ["-9223372036854775808", "-9223372036854775807"
 const NUMBERS: &[(&str, &str)] = &[
     ("0", "start offset cursor index min first min-idle-time ms ttl len limit num-matches slot index1 max-deleted-id \
         local xread:entry-id xgroup|create:entry-id xgroup|setid:entry-id"),
-    ("-1", "end stop"),
+    ("-1", "end stop lowerbound"),
     ("1", "increment decrement bit length rank score weight threshold timeout milliseconds replicas entries-read entry-id \
-        frequency id client-id longitude latitude ratio hotkeys|start:count"),
+        frequency id client-id longitude latitude ratio hotkeys|start:count float integer"),
     ("2", "count db destination-db index2 protover"),
-    ("1000", "seconds max last last-id entries-added radius width height bits"),
+    ("1000", "seconds max last last-id entries-added radius width height bits upperbound"),
     ("9000000000", "unix-time-seconds"),
     ("9000000000000", "unix-time-milliseconds"),
 ];

@@ -42,15 +42,21 @@ fn await_breach(cluster: &Cluster, kind: &str) -> serde_json::Value {
     })
 }
 
-/// Starts a cluster of one node, and returns its peer port.
+/// Starts a cluster of one node, and returns its peer port when it is ready.
 fn start_alone(machine: &Machine, port: u16, settings: &str) -> String {
+    let address = boot_alone(machine, port, settings);
+    within(SETTLE_TIME, || machine.readiness());
+    address
+}
+
+/// Starts a cluster of one node, and returns its peer port at once.
+fn boot_alone(machine: &Machine, port: u16, settings: &str) -> String {
     let ip = machine.host.ip();
     let text = format!(
         "data=/simulated rpc_plaintext=anywhere protected_mode=off node0ip={ip} node0port={port} node0resp={RESP_PORT} {settings}"
     );
     let (config, _) = Config::parse("simulated.conf".as_ref(), &text.replace(' ', "\n"), [], []).unwrap();
     machine.start(config, Options::default());
-    within(SETTLE_TIME, || machine.readiness());
     format!("{ip}:{port}")
 }
 
@@ -241,8 +247,9 @@ fn a_shard_is_found_at_new_addresses() {
         first.kill();
         second.kill();
         start_alone(&first, RPC_PORT, "cluster=shard0");
-        let address = start_alone(&second, RPC_PORT + 2, "cluster=shard1");
+        let address = boot_alone(&second, RPC_PORT + 2, "cluster=shard1");
         within(SETTLE_TIME, || cluster.change_shards(&json!({ "Add": [address] })));
+        within(SETTLE_TIME, || second.readiness());
         assert_eq!(first_reply(&second, "GET first").text(), "0");
         assert_eq!(first_reply(&second, "GET second").text(), "1");
     });
