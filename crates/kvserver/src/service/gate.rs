@@ -265,7 +265,7 @@ fn deadline(cx: &CallContext) -> Instant {
     cx.deadline().map_or(limit, |deadline| deadline.min(limit))
 }
 
-fn cannot_check(error: Error) -> Status {
+pub(super) fn cannot_check(error: Error) -> Status {
     Status::not_executed(Code::Unavailable, format!("cannot check the user: {error}"))
 }
 
@@ -304,26 +304,29 @@ pub(super) fn audit_flushes(cx: &CallContext, calls: &[Call]) {
     }
 }
 
-/// Calls [`check_users`] for the commands of a program, and allocates nothing for ordinary ones.
-pub(super) fn check_program(auth: &Auth, cx: &CallContext, program: &Program) -> Result<(), Status> {
-    let may_name_users =
-        program.received().is_none_or(|all| all.iter().any(|it| it.words().any(|word| word == USERS)));
-    if may_name_users { check_users(auth, cx, program.calls()) } else { Ok(()) }
+/// Whether a program may read or write the users. It allocates nothing for ordinary ones.
+pub(super) fn may_name_users(program: &Program) -> bool {
+    program.received().is_none_or(|all| all.iter().any(|it| it.words().any(|word| word == USERS)))
 }
 
-/// Logs commands that may write the users, as those of `kvctl unlock` and `kvctl restore` do.
+/// Lets commands read the users only if this shard can vouch for them.
 ///
 /// # Errors
-/// The new users would close the peer port to another node, or this shard cannot vouch for its own.
-pub(super) fn check_users(auth: &Auth, cx: &CallContext, calls: &[Call]) -> Result<(), Status> {
+/// The answer to the commands. A follower passes it on, so it keeps its kind.
+pub(super) fn vouch(auth: &Auth, cx: &CallContext, calls: &[Call]) -> Result<(), Error> {
     // This is how `record::newest` begins.
     let asks_for_users = |call: &Call| {
         call.database == RESERVED_DATABASE
             && matches!(&call.words[..], [name, key, ..] if name == "GETRANGE" && key == USERS)
     };
-    if calls.iter().any(asks_for_users) {
-        auth.vouch(deadline(cx)).map_err(cannot_check)?;
-    }
+    if calls.iter().any(asks_for_users) { auth.vouch(deadline(cx)) } else { Ok(()) }
+}
+
+/// Logs commands that may write the users, as those of `kvctl unlock` and `kvctl restore` do.
+///
+/// # Errors
+/// The new users would close the peer port to another node.
+pub(super) fn check_users(auth: &Auth, cx: &CallContext, calls: &[Call]) -> Result<(), Status> {
     let writes_users = |call: &&Call| {
         let words = &call.words[..];
         words.iter().any(|word| word == USERS)

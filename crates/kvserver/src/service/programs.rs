@@ -52,7 +52,11 @@ impl proto::KvProgram for KvService {
             let limited = programs.into_iter().map(|program| rights.limit(program));
             programs = limited.collect::<Result<_, _>>().map_err(gate::denied)?;
         }
-        programs.iter().try_for_each(|program| gate::check_program(&self.auth, cx, program))?;
+        let mut vouched = Ok(());
+        for program in programs.iter().filter(|program| gate::may_name_users(program)) {
+            vouched = vouched.and_then(|()| gate::vouch(&self.auth, cx, program.calls()));
+            gate::check_users(&self.auth, cx, program.calls())?;
+        }
         let origin = origin(cx);
         if origin.is_none() {
             // If a node forwards a flush, that node writes the audit line, because it knows the
@@ -61,6 +65,9 @@ impl proto::KvProgram for KvService {
         }
         let mut answers = self.traced(&request, programs.iter().map(redis::name_of_program), || {
             self.if_in_time(cx, |deadline| {
+                if let Err(error) = vouched {
+                    return programs.iter().map(|_| Err(error.clone())).collect();
+                }
                 let options = RequestOptions {
                     origin: Origin { deadline, ..origin.unwrap_or_default() },
                     ..options(&self.config.settings, cx, &request)

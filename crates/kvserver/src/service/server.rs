@@ -54,6 +54,7 @@ impl KvService {
         }
         for request in &batch {
             if let Request::Write(Command { write: Write::Choose(choice), .. }) = request {
+                gate::vouch(&self.auth, cx, choice.calls()).map_err(gate::cannot_check)?;
                 gate::check_users(&self.auth, cx, choice.calls())?;
                 if origin(cx).is_none() {
                     gate::audit_flushes(cx, choice.calls());
